@@ -8,7 +8,7 @@ from fake import FakeNode, LeaseClock
 
 import flotilla_client as fc
 from flotilla_client._net import routes
-from flotilla_client._queue import dispatcher
+from flotilla_client._queue import credit, dispatcher, scheduler
 
 
 @pytest.fixture(autouse=True)
@@ -32,6 +32,23 @@ def node(monkeypatch: pytest.MonkeyPatch, clock: LeaseClock) -> Iterator[FakeNod
     with FakeNode() as node:
         monkeypatch.setenv("FLOTILLA_ENDPOINTS", node.endpoint)
         yield node
+
+
+@pytest.fixture(params=["current node", "older node"])
+def each_node(node: FakeNode, request: pytest.FixtureRequest) -> None:
+    node.is_older = request.param == "older node"
+
+
+@pytest.fixture
+def prefetching(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Workers start as if they had measured a fast handler, so they keep waiting jobs until the clock advances."""
+
+    def measured(concurrency: int, prefetch: int) -> credit.Capacity:
+        capacity = credit.Capacity(concurrency, prefetch)
+        capacity.record_duration(0.001)
+        return capacity
+
+    monkeypatch.setattr(scheduler, "Capacity", measured)
 
 
 @pytest.fixture

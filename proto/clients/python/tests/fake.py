@@ -63,6 +63,29 @@ class LeaseClock:
         return time.monotonic() + 300 if self.is_late else self.now
 
 
+class FakeStream:
+    def __init__(self) -> None:
+        # Fields of ReceiveResponse, or None to end the stream.
+        self.pushed: queue.SimpleQueue[dict[str, Any] | None] = queue.SimpleQueue()
+        self.requests: list[queue_pb2.ReceiveRequest] = []
+        self.limit = self.delivered = 0
+
+    @property
+    def credit(self) -> int:
+        return max(0, self.limit - self.delivered)
+
+    def deliver(self, *ids: bytes, **fields: Any) -> None:
+        self.push_deliveries(_deliveries(ids, fields))
+
+    def push_deliveries(self, deliveries: dict[str, Any]) -> None:
+        self.delivered += len(deliveries["deliveries"])
+        self.pushed.put({"deliveries": deliveries})
+
+
+def _deliveries(ids: tuple[bytes, ...], fields: dict[str, Any]) -> dict[str, Any]:
+    return {"deliveries": [{"delivery_id": id, "record": {"value": id}, **fields} for id in ids]}
+
+
 class FakeNode:
     """Each entry of `script[method]` replaces one response: its fields, a status code, an error, or an event that delays it."""
 
@@ -81,8 +104,15 @@ class FakeNode:
         self.log: dict[int, list[records_pb2.RecordBatch]] = defaultdict(list)
         self.session_seconds = 600
         self.group: dict[str, Any] = {}
-        # Fields of ReceiveResponse, or None to end the stream.
-        self.pushed: queue.SimpleQueue[dict[str, Any] | None] = queue.SimpleQueue()
+        # An older node ignores Open.credit_limits, and refuses late acknowledgements.
+        self.is_older = False
+        # The deliveries whose leases have expired, and those whose extensions report a cancellation.
+        self.expired: set[bytes] = set()
+        self.cancelled: set[bytes] = set()
+        # The latest stream of each partition.
+        self.streams: dict[int, FakeStream] = {}
+        # The responses of the latest stream.
+        self.pushed = FakeStream().pushed
         self.jobs: deque[dict[str, Any]] = deque()
         self._server = grpc.server(ThreadPoolExecutor(16))
         self._add("Cluster", "GetMetadata", cluster_pb2, self._metadata, "Metadata")
@@ -95,6 +125,7 @@ class FakeNode:
         for method in ("Stats", "ListJobs", "Cancel", "Reschedule"):
             self._add("Queue", method, queue_pb2, lambda _: {})
         self._add("Queue", "CreateSchedule", schedules_pb2, lambda _: {}, "Schedule")
+        self._add("Admin", "CreateTopic", admin_pb2, lambda _: {}, "Topic")
         self._add("Log", "Produce", log_pb2, self._produce)
         self._add("Log", "Fetch", log_pb2, self._fetch)
         self._add("Log", "ListOffsets", log_pb2, lambda r: {"results": [{"offset": self.end(0) if r.queries[0].latest else 0}]})
@@ -134,7 +165,7 @@ class FakeNode:
 
     def enqueue(self, *ids: bytes, **fields: Any) -> None:
         """Delivers these jobs together, as soon as the worker has any credit."""
-        self.jobs.append({"deliveries": [{"delivery_id": id, "record": {"value": id}, **fields} for id in ids]})
+        self.jobs.append(_deliveries(ids, fields))
 
     def outcomes(self, delivery_id: bytes) -> list[str]:
         return [
@@ -216,22 +247,42 @@ class FakeNode:
             return
         self._check_cluster("Receive", context)
         self.forwarded["Receive"] = dict(context.invocation_metadata()).get("flotilla-forward")
-        self.pushed = queue.SimpleQueue()
-        pushed = self.pushed
-        pushed.put({"group": self.group})
+        stream, has_limits = FakeStream(), first.open.credit_limits and not self.is_older
+        self.streams[first.open.partitions[0].partition], self.pushed = stream, stream.pushed
+        stream.pushed.put({"group": {"credit_limits": has_limits, **self.group}})
         self.requests["Open"].append(first.open)
 
         def read() -> None:
             with suppress(grpc.RpcError):
                 for request in requests:
-                    if request.credit.records and self.jobs:
-                        pushed.put({"deliveries": self.jobs.popleft()})
-                    if settlements := request.settle.settlements:
-                        self.requests["Settle"] += settlements
-                        step = self.script["Settle"].popleft() if self.script["Settle"] else None
-                        pushed.put(None if step is LOST else {"settled": {"results": [{"error": step}] * len(settlements)}})
-            pushed.put(None)
+                    stream.requests.append(request)
+                    if request.HasField("settle"):
+                        stream.pushed.put(self._settle(request.settle))
+                    else:
+                        assert request.HasField("credit_limit" if has_limits else "credit")
+                        self._apply_credit(stream, request)
+            stream.pushed.put(None)
 
         threading.Thread(target=read, daemon=True).start()
-        while fields := pushed.get():
+        while fields := stream.pushed.get():
             yield queue_pb2.ReceiveResponse(**fields).SerializeToString()
+
+    def _apply_credit(self, stream: FakeStream, request: queue_pb2.ReceiveRequest) -> None:
+        is_limit = request.HasField("credit_limit")
+        stream.limit = request.credit_limit.records if is_limit else stream.delivered + stream.credit + request.credit.records
+        if stream.credit and self.jobs:
+            stream.push_deliveries(self.jobs.popleft())
+        elif stream.credit and is_limit:
+            stream.pushed.put({"empty": {}})
+
+    def _settle(self, request: queue_pb2.SettleRequest) -> dict[str, Any] | None:
+        self.requests["Settle"] += request.settlements
+        step = self.script["Settle"].popleft() if self.script["Settle"] and request.settlements else None
+        if step is LOST:
+            return None
+        results = []
+        for one in request.settlements:
+            is_refused = one.delivery_id in self.expired and (self.is_older or one.outcome != request.OUTCOME_ACK)
+            is_cancelled = one.delivery_id in self.cancelled and one.outcome == request.OUTCOME_EXTEND
+            results.append({"error": error("LEASE_EXPIRED") if is_refused else step, "cancel_requested": is_cancelled})
+        return {"settled": {"results": results}}

@@ -1,7 +1,9 @@
 """Handlers that a child process can import."""
 
+import asyncio
 import ctypes
 import os
+import sys
 import time
 
 import flotilla_client as fc
@@ -18,6 +20,23 @@ def act(job: fc.Job) -> None:
             print("started", flush=True)
             while not job.lease_lost:
                 time.sleep(0.01)
+        case b"await the cancellation":
+            print("started", flush=True)
+            while not job.cancel_requested:
+                time.sleep(0.01)
+            raise fc.Retry(f"lease_lost={job.lease_lost}")
+        case b"sys.exit":
+            sys.exit(3)
+        case b"KeyboardInterrupt":
+            raise KeyboardInterrupt("own")
+        case b"GeneratorExit":
+            raise GeneratorExit("own")
+        case b"BaseException":
+            raise BaseException("own")
+        case b"BaseExceptionGroup":
+            raise BaseExceptionGroup("own", [SystemExit()])
+        case b"CancelledError":
+            raise asyncio.CancelledError("own")
         case b"reject":
             raise fc.Reject(str(os.getpid()))
         case b"send":

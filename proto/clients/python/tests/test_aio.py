@@ -90,6 +90,7 @@ def test_cancellation_shuts_a_worker_down(
 
 
 @pytest.mark.parametrize("concurrency", [1, 2, 3, 100])
+@pytest.mark.usefixtures("each_node", "prefetching")
 def test_a_blocked_event_loop_requests_no_jobs_until_it_continues(node: FakeNode, clock: LeaseClock, concurrency: int) -> None:
     def await_extensions() -> None:
         count = len(node.outcomes(b"blocking"))

@@ -340,6 +340,44 @@ def test_jobs_are_snoozed_listed_rescheduled_and_cancelled(client: fc.Client, ap
     api.run(body)
 
 
+def test_a_cancellation_reaches_the_holder_and_can_revoke_its_lease(client: fc.Client) -> None:
+    topic = "revoked"
+    client.create_topic(topic, partitions=1)
+    client.configure_queue_group(topic, group=topic, lease=3600)
+    client.producer().send(topic, "v").result()
+    receiver = client.receiver(topic, group=topic)
+    [first] = receiver.receive()
+    assert client.reschedule_jobs(topic, group=topic, positions=[first], delay=0, revoke_leases=True).rescheduled == 1
+    [job] = receiver.receive()
+    wait_for(lambda: first.lease_lost)
+    assert (job.attempt, client.cancel_jobs(topic, group=topic, positions=[job]).leased) == (1, 1)
+    wait_for(lambda: job.cancel_requested)
+    assert not job.lease_lost
+    for dry_run in (True, False):
+        assert client.cancel_jobs(topic, group=topic, positions=[job], revoke_leases=True, dry_run=dry_run).cancelled == 1
+    wait_for(lambda: job.lease_lost)
+    assert client.get_job(topic, job, group=topic).state == "cancelled"
+
+
+def test_a_late_acknowledgement_succeeds(client: fc.Client) -> None:
+    topic = "late"
+    client.create_topic(topic, partitions=1)
+    client.configure_queue_group(topic, group=topic, lease=1, backoff=3600, backoff_max=3600, max_deliveries=1000)
+    client.producer().send(topic, "v").result()
+    receiver = client.receiver(topic, group=topic, auto_extend=False)
+    [job] = receiver.receive()
+    wait_for(lambda: not receiver._core._inbox.find(job))
+    receiver.ack(job)
+    assert client.get_job(topic, job, group=topic).state == "finished"
+
+
+def test_settings_without_an_argument_are_set_by_name(client: fc.Client) -> None:
+    client.create_topic("named", partitions=1)
+    settings = {"unique": "true", "unlimited_attempts": "true", "max_releases": "7", "isolate_after": "2"}
+    assert client.configure_queue_group("named", group="named", settings=settings).settings == settings
+    assert client.configure_queue_group("named", group="named", lease=5).settings == settings
+
+
 def test_the_status_example_serves_every_state(client: fc.Client) -> None:
     example, topic = Path(__file__).parents[1] / "examples/job_status.py", "status"
     assert len(example.read_text().splitlines()) <= 40

@@ -35,6 +35,20 @@ def test_the_counts_of_all_pages_are_added(node: FakeNode, api: Api) -> None:
     api.run(body)
 
 
+@each_api
+def test_a_node_that_ignores_revoke_leases_fails_only_a_cancellation(node: FakeNode, api: Api) -> None:
+    async def body(client: Any) -> None:
+        assert (await done(client.cancel_jobs("t", group="g", key="k", revoke_leases=True))).cancelled == 1
+        with pytest.raises(fc.UnsupportedError, match="feature level 17"):
+            await done(client.cancel_jobs("t", group="g", key="k", revoke_leases=True))
+        assert (await done(client.reschedule_jobs("t", group="g", key="k", delay=0, revoke_leases=True))).leased == 1
+
+    node.script["Cancel"] += [{"cancelled": 1}, {"leased": 1, "next_page_token": "a"}, {}]
+    node.script["Reschedule"].append({"leased": 1})
+    api.run(body)
+    assert [one.revoke_leases for one in node.requests["Cancel"] + node.requests["Reschedule"]] == [True] * 4
+
+
 def test_an_empty_list_selects_no_jobs(node: FakeNode, client: fc.Client) -> None:
     assert [*client.list_jobs("t", group="g", positions=[]), *client.list_jobs("t", group="g", states=[])] == []
     assert client.cancel_jobs("t", group="g", positions=iter([])).cancelled == 0

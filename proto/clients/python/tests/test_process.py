@@ -96,6 +96,7 @@ def start(program: str) -> subprocess.Popen[str]:
 
 @pytest.mark.parametrize("api", WORKERS)
 @pytest.mark.parametrize(("number", "status"), [(signal.SIGTERM, 0), (signal.SIGINT, -signal.SIGINT)])
+@pytest.mark.usefixtures("each_node")
 def test_a_signal_releases_waiting_jobs_and_finishes_running_ones(node: FakeNode, api: str, number: int, status: int) -> None:
     node.group = {"custom_policy": {"lease_duration": {"seconds": 3600}}}
     node.enqueue(b"running", b"waiting")

@@ -5,9 +5,6 @@ import os
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -15,42 +12,11 @@ import handlers
 import pytest
 from apis import Api, done, each_api
 from fake import FakeNode, LeaseClock, error, wait_for
+from workers import deliver, reason, working
 
 import flotilla_client as fc
 from flotilla_client._proto.queue_pb2 import ReceiveRequest
 from flotilla_client._queue.breaker import Breaker
-
-
-@contextmanager
-def working(api: Api, handler: Any, **options: Any) -> Iterator[None]:
-    """Runs a worker in another thread."""
-    workers = []
-
-    async def body(client: Any) -> None:
-        workers.append(worker := client.worker("t", group="g", handler=handler, **options))
-        await done(worker.run())
-
-    with ThreadPoolExecutor() as threads:
-        running = threads.submit(api.run, body)
-        wait_for(lambda: workers or running.done())
-        try:
-            yield
-        finally:
-            for worker in workers:
-                worker.stop()
-            running.result()
-
-
-def deliver(node: FakeNode, value: bytes, attempt: int = 1) -> None:
-    wait_for(lambda: node.requests["Open"])
-    node.pushed.put(
-        {"deliveries": {"deliveries": [{"delivery_id": value, "record": {"value": value}, "delivery_count": attempt}]}}
-    )
-
-
-def reason(node: FakeNode, value: bytes) -> str:
-    wait_for(lambda: set(node.outcomes(value)) - {"EXTEND"})
-    return str([one.reason for one in node.requests["Settle"] if one.delivery_id == value][-1])
 
 
 def advance_until_settled(node: FakeNode, clock: LeaseClock, value: bytes) -> str:
@@ -67,7 +33,8 @@ def test_a_job_that_times_out_fails_and_the_next_one_runs(node: FakeNode, clock:
             hanging.append(job)
             await done(asyncio.Event().wait() if api.is_async else ended.wait())
 
-    node.enqueue(b"a", b"b")
+    node.enqueue(b"a")
+    node.enqueue(b"b")
     with working(api, api.callback(handler), handler_timeout=5, shutdown_timeout=3600):
         wait_for(lambda: hanging)
         assert advance_until_settled(node, clock, b"a") == "the handler timed out after 5 s"
@@ -86,13 +53,15 @@ def test_abandoned_threads_are_limited(
 
     ended = threading.Event()
     monkeypatch.setattr("flotilla_client._queue.worker.ABANDONED_MAX", 0)
-    node.enqueue(b"a", b"b")
+    node.enqueue(b"a")
+    node.enqueue(b"b")
     with pytest.raises(fc.FlotillaError, match="2 handlers are still running"):
         client.work("t", group="g", handler=handler, handler_timeout=5)
     ended.set()
 
 
 @each_api
+@pytest.mark.usefixtures("each_node", "prefetching")
 def test_the_breaker_releases_waiting_jobs_and_probes(node: FakeNode, clock: LeaseClock, api: Api) -> None:
     def probe_becomes(probe: int) -> None:
         wait_for(lambda: node.requests["Open"][-1].probe == probe)
@@ -220,6 +189,7 @@ def test_the_breaker_counts_each_tenant_once(results: list[Any], state: str) -> 
 
 
 @each_api
+@pytest.mark.usefixtures("each_node", "prefetching")
 def test_the_leader_pauses_a_failing_tenant_instead_of_the_worker(node: FakeNode, api: Api) -> None:
     tenants = {b"a": 0, b"b": 0, b"c": 0, b"d": 1}
     node.jobs.append({"deliveries": [{"delivery_id": id, "tenant": tenant} for id, tenant in tenants.items()]})

@@ -40,6 +40,7 @@ def test_each_job_gets_its_outcome(node: FakeNode, api: Api) -> None:
 
 def test_a_lost_lease_does_not_affect_the_other_jobs(node: FakeNode, client: fc.Client) -> None:
     node.enqueue(b"a", b"b", b"c")
+    node.is_older, node.expired = True, {b"a"}
     receiver = client.receiver("t", group="g")
     a, b, c = receiver.receive()
     node.pushed.put({"lease_lost": {"delivery_ids": [b"a"]}})
@@ -50,6 +51,22 @@ def test_a_lost_lease_does_not_affect_the_other_jobs(node: FakeNode, client: fc.
     node.script["Settle"].append(error("LEASE_EXPIRED"))
     with pytest.raises(fc.FencedError):
         receiver.extend(c)
+
+
+def test_only_an_acknowledgement_is_sent_after_the_lease_is_lost(node: FakeNode, client: fc.Client) -> None:
+    node.enqueue(b"a")
+    node.expired.add(b"a")
+    receiver = client.receiver("t", group="g")
+    [job] = receiver.receive()
+    node.pushed.put({"lease_lost": {"delivery_ids": [b"a"]}})
+    wait_for(lambda: job.lease_lost and not receiver._core._inbox.find(job))
+    for refused in (receiver.retry, receiver.extend, client.receiver("t", group="other").ack):
+        with pytest.raises(fc.FencedError):
+            refused(job)
+    receiver.ack(job)
+    with pytest.raises(fc.FencedError):
+        receiver.ack(job)
+    assert node.outcomes(b"a") == ["ACK"]
 
 
 def test_an_acknowledgement_requires_the_sent_records(node: FakeNode, client: fc.Client) -> None:

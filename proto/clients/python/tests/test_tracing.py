@@ -184,3 +184,11 @@ def test_send_and_process_are_children_of_the_callers_span(
     assert [request.traceparent[36:52] for request in node.requests["Produce"]] == [f"{send.context.span_id:016x}", ""]
     expected = {"messaging.consumer.group.name": "g", "messaging.message.conversation_id": "trip-7", "error.type": "Reject"}
     assert expected.items() <= dict(process.attributes or {}).items()
+
+
+def test_only_the_span_of_a_job_has_an_attempt(exporter: InMemorySpanExporter) -> None:
+    exporter.clear()
+    for record in (fc.Job("t", 0, 0, b"v", attempt=3), fc.Record("t", 0, 0, b"v")):
+        with record.process_span():
+            pass
+    assert [(span.attributes or {}).get("messaging.flotilla.attempt") for span in exporter.get_finished_spans()] == [3, None]

@@ -1,7 +1,6 @@
 """Outcomes, leases and shutdown."""
 
 import asyncio
-import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -46,14 +45,14 @@ def test_the_handler_selects_the_outcome(node: FakeNode, client: fc.Client, rais
     assert (*node.outcomes(b"a"), settlement.reason, settlement.delay.seconds) == expected
 
 
-@pytest.mark.parametrize(("handler", "raised"), [(lambda _: sys.exit(3), SystemExit), (lambda _: asyncio.sleep(0), TypeError)])
-def test_a_handler_that_cannot_complete_stops_the_worker(node: FakeNode, client: fc.Client, handler: Any, raised: Any) -> None:
+def test_a_handler_that_cannot_complete_stops_the_worker(node: FakeNode, client: fc.Client) -> None:
     node.enqueue(b"a")
-    with pytest.raises(raised):
-        client.work("t", group="g", handler=handler)
+    with pytest.raises(TypeError):
+        client.work("t", group="g", handler=lambda _: asyncio.sleep(0))
     assert node.outcomes(b"a") == ["RELEASE"]
 
 
+@pytest.mark.usefixtures("each_node", "prefetching")
 def test_a_blocked_handler_keeps_its_lease_and_releases_prefetched_jobs(
     node: FakeNode, client: fc.Client, clock: LeaseClock
 ) -> None:
@@ -107,6 +106,28 @@ def test_a_handler_sees_that_its_lease_is_lost(node: FakeNode, client: fc.Client
     assert (node.outcomes(b"a"), node.requests["Open"][1].held) == (["ACK", "ACK"], [b"a"])
 
 
+@pytest.mark.usefixtures("each_node")
+def test_a_late_acknowledgement_is_sent(node: FakeNode, client: fc.Client) -> None:
+    def handler(job: fc.Job) -> None:
+        node.expired.add(b"a")
+        node.pushed.put({"lease_lost": {"delivery_ids": [b"a"]}})
+        wait_for(lambda: job.lease_lost)
+
+    node.enqueue(b"a")
+    failure = run_one(client, handler)
+    assert (node.outcomes(b"a"), failure and failure.reason) == (["ACK"], "LEASE_EXPIRED" if node.is_older else None)
+
+
+def test_all_streams_of_a_worker_share_one_sequence(node: FakeNode, client: fc.Client) -> None:
+    node.partitions = 3
+    with client.receiver("t", group="g"):
+        wait_for(lambda: len(node.requests["Open"]) == 3)
+        node.streams[1].pushed.put(None)
+        wait_for(lambda: len(node.requests["Open"]) == 4)
+    sequences = [one.sequence for one in node.requests["Open"]]
+    assert (sorted(sequences[:3]), sequences[3]) == ([1, 2, 3], 4)
+
+
 def test_the_shutdown_timeout_releases_running_jobs(node: FakeNode, client: fc.Client) -> None:
     def handler(job: fc.Job) -> None:
         worker.stop()
@@ -135,6 +156,7 @@ def test_a_returned_outcome_counts_as_raised(node: FakeNode, client: fc.Client, 
     assert node.outcomes(b"a") == [expected]
 
 
+@pytest.mark.usefixtures("each_node", "prefetching")
 def test_prefetched_jobs_start_by_priority(node: FakeNode, client: fc.Client) -> None:
     def handler(job: fc.Job) -> None:
         started.append(job.offset)

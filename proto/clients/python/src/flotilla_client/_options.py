@@ -203,8 +203,8 @@ class QueueGroupOptions(TypedDict, total=False):
         priority_by: The header with a job's priority, such as "header:priority". 9 is first, 0 is last, and the default is 4.
         fair_by: "key" or "header:NAME", which identifies a job's tenant. The tenant with the fewest leases is served first.
         max_in_flight_per_tenant: The limit of one tenant's leased jobs in each partition. Requires `fair_by`.
-        settings: Settings by name, as text, such as {"hold_retention": "false"}. None restores a default. A setting's own
-            argument takes precedence.
+        settings: Settings by name, as text, such as {"unique": "true", "max_releases": "50"}. None restores a default. A
+            setting's own argument takes precedence.
     """
 
     lease: Duration

@@ -33,7 +33,9 @@ async def create(session: Session, name: str, exist_ok: bool, options: TopicOpti
     except AlreadyExistsError:
         if not exist_ok:
             raise
-        return await describe(session, name)
+        existing = await describe(session, name)
+        _warn_of_differences(existing, _from_wire(request.topic), options)
+        return existing
     session.routes.forget(name)
     _log_warnings(created.warnings)
     return _from_wire(created)
@@ -90,6 +92,16 @@ async def check_usage(session: Session, name: str, expression: str | None = None
     with suppress(FlotillaError, TimeoutError):
         async with asyncio.timeout(_USAGE_TIMEOUT):
             _log_warnings(await session.transport.call_any("Admin/CheckTopicUsage", request, pb.Warnings))
+
+
+def _warn_of_differences(existing: Topic, requested: Topic, options: TopicOptions) -> None:
+    differences = [
+        f"{option} is {getattr(existing, option)!r} instead of {getattr(requested, option)!r}"
+        for option in options
+        if getattr(existing, option) != getattr(requested, option)
+    ]
+    if differences:
+        log.warning("topic %s already exists and was not changed: %s; use update_topic", existing.name, ", ".join(differences))
 
 
 def _log_warnings(warnings: pb.Warnings) -> None:

@@ -113,17 +113,23 @@ def send_span(topic: str, partition: int, count: int, parents: Sequence[Parent])
         yield attributes
 
 
-def process_span(topic: str, partition: int, offset: int, group: str | None, headers: Headers) -> AbstractContextManager[None]:
+def process_span(
+    topic: str, partition: int, offset: int, group: str | None, headers: Headers, attempt: int | None = None
+) -> AbstractContextManager[None]:
     """Restores the record's context. Without one, the span starts a trace."""
     # The provider is a proxy until the application configures an SDK.
     if not _INSTALLED or (not headers and isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider)):
         return _NO_SPAN
-    return _process_span(topic, partition, offset, group, headers)
+    return _process_span(topic, partition, offset, group, headers, attempt)
 
 
 @contextmanager
-def _process_span(topic: str, partition: int, offset: int, group: str | None, headers: Headers) -> Iterator[None]:
+def _process_span(
+    topic: str, partition: int, offset: int, group: str | None, headers: Headers, attempt: int | None
+) -> Iterator[None]:
     attributes: Attributes = {"messaging.flotilla.offset": offset}
+    if attempt is not None:
+        attributes["messaging.flotilla.attempt"] = attempt
     if group:
         attributes["messaging.consumer.group.name"] = group
     if correlation_id := dict(headers).get("correlation-id"):

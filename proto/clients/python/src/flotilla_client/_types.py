@@ -117,11 +117,22 @@ class Job(Record):
 
     attempt: int = field(default=1, kw_only=True)
     _expires: float = field(default=math.inf, init=False, repr=False, compare=False)
+    _cancel_requested: bool = field(default=False, init=False, repr=False, compare=False)
+    _lost_delivery: tuple[str, bytes] | None = field(default=None, init=False, repr=False, compare=False)
 
     @property
     def lease_lost(self) -> bool:
-        """Whether another worker may have received the record. A long-running handler should check this and return."""
+        """Whether another worker may have received the record. A long-running handler should check this and stop."""
         return _clock.monotonic() >= self._expires
+
+    @property
+    def cancel_requested(self) -> bool:
+        """Whether the job has been cancelled, so its handler may stop. Any outcome except an acknowledgement cancels it."""
+        return self._cancel_requested
+
+    def process_span(self) -> AbstractContextManager[None]:
+        """Runs a `with` block in a span, in the job's OpenTelemetry context. A worker does this for its handler."""
+        return _tracing.process_span(self.topic, self.partition, self.offset, self._group, self.headers, self.attempt)
 
 
 Jobs = Job | Iterable[Job]

@@ -165,7 +165,10 @@ class Client(_Closeable[Session]):
         return Receiver(ReceiverCore(self._core, topics, group, options))
 
     async def create_topic(self, topic: str, *, exist_ok: bool = False, **options: Unpack[TopicOptions]) -> Topic:
-        """Creates a topic. With `exist_ok`, an existing topic is returned unchanged. See `TopicOptions`."""
+        """Creates a topic. See `TopicOptions`.
+
+        With `exist_ok`, an existing topic is returned unchanged, with a warning if it differs from the given settings.
+        """
         return await self._core.call(_topics.create, self._core, topic, exist_ok, options)
 
     async def describe_topic(self, topic: str) -> Topic:
@@ -279,14 +282,16 @@ class Client(_Closeable[Session]):
         message_id: str | None = None,
         filter: str | None = None,
         positions: Iterable[JobPosition] | None = None,
+        revoke_leases: bool = False,
         dry_run: bool = False,
     ) -> Cancellation:
         """Cancels the jobs with a key or a message ID, those that match a filter, or those at (partition, offset).
 
-        A running job is not interrupted. Any outcome other than an acknowledgement then cancels it.
+        A running job sees `Job.cancel_requested`, and any outcome other than an acknowledgement then cancels it. With
+        `revoke_leases`, it loses its lease and is cancelled at once, or `UnsupportedError` is raised below feature level 17.
         """
         selector = _jobs.select(key, message_id, filter, positions)
-        return await self._core.call(_jobs.cancel, self._core, topic, group, selector, dry_run)
+        return await self._core.call(_jobs.cancel, self._core, topic, group, selector, revoke_leases, dry_run)
 
     async def reschedule_jobs(
         self,
@@ -299,14 +304,16 @@ class Client(_Closeable[Session]):
         positions: Iterable[JobPosition] | None = None,
         due: datetime | None = None,
         delay: Duration | None = None,
+        revoke_leases: bool = False,
         dry_run: bool = False,
     ) -> Rescheduling:
         """Makes jobs due at a time or after a delay, at most 366 days ahead. Select them as in `cancel_jobs`.
 
-        This replaces their delivery time and any backoff, but not their expiry time. Running jobs are unchanged.
+        This replaces their delivery time and any backoff, but not their expiry time. Running jobs are unchanged, unless
+        `revoke_leases` ends their leases, which uses no attempt and requires feature level 17.
         """
         selector = _jobs.select(key, message_id, filter, positions)
-        return await self._core.call(_jobs.reschedule, self._core, topic, group, selector, due, delay, dry_run)
+        return await self._core.call(_jobs.reschedule, self._core, topic, group, selector, due, delay, revoke_leases, dry_run)
 
     async def create_schedule(
         self, name: str, topic: str, value: Data | None = None, **options: Unpack[ScheduleOptions]
@@ -517,7 +524,8 @@ class Receiver(_Closeable[ReceiverCore], _Settler[ReceiverCore]):
     """Receives batches of a queue group's jobs. Closing it releases those that are not settled.
 
     A settlement returns once the cluster has stored it. If a lease was lost, it settles the other jobs and raises
-    `FencedError`. `ack` first waits for the client's producers, and raises their failures without acknowledging.
+    `FencedError`. From feature level 17, `ack` still succeeds until the job is delivered again or dead-lettered.
+    `ack` first waits for the client's producers, and raises their failures without acknowledging.
     """
 
     async def receive(self, timeout: Duration | None = None, *, max_jobs: int = 100) -> list[Job]:

@@ -5,7 +5,8 @@
         with DevServer() as server, flotilla_client.connect(server.endpoint) as client:
             yield client
 
-To test a handler without a node, construct its job: `flotilla_client.Job("orders", 0, 0, b"value", attempt=2)`.
+To test a handler without a node, construct its job: `flotilla_client.Job("orders", 0, 0, b"value", attempt=2)`. To test its
+reaction to a cancellation, call `request_cancel(job)`.
 """
 
 import asyncio
@@ -24,9 +25,9 @@ from typing import Self
 
 from . import _check, _clock
 from ._errors import FlotillaError, NotFoundError, UnavailableError
-from ._types import Duration
+from ._types import Duration, Job
 
-__all__ = ["DevServer"]
+__all__ = ["DevServer", "request_cancel"]
 
 _SETTINGS = {
     "listen.client": "127.0.0.1:0",
@@ -43,6 +44,11 @@ _SETTINGS = {
 }
 _POLL_INTERVAL = 0.02
 _LOG_LINES = 20
+
+
+def request_cancel(job: Job) -> None:
+    """Sets `cancel_requested` of a job that the test has constructed. Any thread can call it."""
+    job._cancel_requested = True
 
 
 class DevServer:

@@ -14,12 +14,14 @@ import threading
 from contextlib import suppress
 from multiprocessing.connection import Connection
 
-from .._modes import BLOCKING, Async, NotAwaitedError, complete
+from .._modes import BLOCKING, Async, Mode, NotAwaitedError, complete
 from .._types import Job
-from .handling import handle
+from .handling import Handler, fail_attempt, handle
+from .leases import Settlement
 
 # The parent's messages other than jobs.
 LEASE_LOST = "lease lost"
+CANCEL_REQUESTED = "cancel requested"
 STOP = "stop"
 _PR_SET_PDEATHSIG = 1
 
@@ -33,12 +35,22 @@ def main(connection: Connection, pickled_handler: bytes, is_async: bool) -> None
     connection.send(None)
     try:
         while job := jobs.get():
-            call = handle(mode, handler, job)
+            call = _handle(mode, handler, job)
             connection.send((runner.run(call) if is_async else complete(call)).SerializeToString())
     except NotAwaitedError as error:
         connection.send(error)
     finally:
         runner.close()
+
+
+async def _handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
+    """After `sys.exit`, the parent fails the attempt with the exit code."""
+    try:
+        return await handle(mode, handler, job)
+    except (NotAwaitedError, SystemExit):
+        raise
+    except BaseException as error:
+        return fail_attempt(job, error)
 
 
 def _detach() -> None:
@@ -57,10 +69,12 @@ def _read(connection: Connection, jobs: queue.SimpleQueue[Job | None]) -> None:
     job = None
     try:
         while (message := connection.recv()) != STOP:
-            if message != LEASE_LOST:
+            if isinstance(message, Job):
                 jobs.put(job := message)
-            elif job:
+            elif job and message == LEASE_LOST:
                 job._expires = 0
+            elif job and message == CANCEL_REQUESTED:
+                job._cancel_requested = True
     except (EOFError, OSError):
         os._exit(1)
     jobs.put(None)

@@ -7,7 +7,8 @@ import threading
 import uuid
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from itertools import islice
 
 from .. import _check, _clock, _topics
 from .._errors import FlotillaError
@@ -17,6 +18,7 @@ from .._proto.queue_pb2 import ReceiveRequest
 from .._runtime import Tasks, log
 from .._session import CLOSE_TIMEOUT, Session
 from .._types import Job, TopicPartition
+from .credit import Demand, distribute
 from .leases import LEASE_MAX, RELEASE, UNPROCESSED, Lease, Leases
 from .stream import Stream
 
@@ -42,6 +44,8 @@ class Dispatcher(ABC):
             canary=_check.flag("canary", options.get("canary", False)),
             confirms_start=True,
             report_group=True,
+            report_cancelled=True,
+            credit_limits=True,
         )
         if expression := _check.optional_text("filter", options.get("filter")):
             self._template.filter.expression = expression
@@ -85,15 +89,15 @@ class Dispatcher(ABC):
     # The remaining methods run on the I/O thread.
 
     @abstractmethod
-    def _demand(self) -> int:
-        """Returns how many further jobs to request. Called with the lock."""
+    def _demand(self, now: float) -> Demand:
+        """Called with the lock."""
 
     @abstractmethod
     def _maintain(self, now: float) -> None:
         """Called periodically."""
 
     def _on_stall(self) -> None:  # noqa: B027
-        """Called with the lock when a waiting job is released."""
+        """Called with the lock when a job that has waited too long is released."""
 
     def open_topics(self) -> set[str]:
         return {stream.leases.source.topic for stream in self._streams if stream.is_open}
@@ -106,7 +110,7 @@ class Dispatcher(ABC):
 
     def stop_receiving(self) -> None:
         for stream in self._streams:
-            stream.withdraw_credit()
+            stream.withdraw_credit(self._now())
             stream.leases.extended.notify()
         self._release_prefetched(math.inf)
 
@@ -114,6 +118,8 @@ class Dispatcher(ABC):
         """Releases the jobs that are still running, and waits for the responses to all settlements."""
         try:
             self.stop_receiving()
+            for stream in self._streams:
+                stream.confirm_withdrawal()
             with self._lock:
                 running, self._running = self._running, {}
             for lease in running.values():
@@ -139,7 +145,8 @@ class Dispatcher(ABC):
         while True:
             for partition in range(len(tasks), count):
                 leases = Leases(TopicPartition(topic, partition), self._template.group_id, self._lease, self._report)
-                self._streams.append(stream := Stream(self._session, self._template, leases, self._on_progress))
+                stream = Stream(self._session, self._template, leases, self._on_progress, self._release_cancelled)
+                self._streams.append(stream)
                 tasks.append(self._tasks.spawn(stream.run()))
             while len(tasks) > count:  # The topic was recreated with fewer partitions.
                 tasks.pop().cancel()
@@ -153,7 +160,7 @@ class Dispatcher(ABC):
         else:
             if delivered:
                 self.available.notify(len(delivered))
-            self._grant_credit()
+            self._update_credit()
         self.progressed.notify()
 
     def _add_ready(self, delivered: list[Lease]) -> None:
@@ -165,31 +172,48 @@ class Dispatcher(ABC):
                 else:
                     ready.append(lease)
 
-    def _grant_credit(self) -> None:
-        """Every partition gets at least one record of credit, because any of them can be the one with records."""
+    def _update_credit(self) -> None:
+        now = self._now()
         with self._lock:
-            free = 0 if self.is_stalled or self.is_stopping else self._demand()
-        if free > 0:
+            demand = self._demand(now)
+            if demand.surplus:
+                # An older node keeps its credit, so it would return a released job at once.
+                tables = {stream.leases for stream in self._streams if stream.credit.has_limits}
+                self._release(one for one in islice(reversed(self.ready), demand.surplus) if one.table in tables)
+        if demand.is_full:
+            for stream in self._streams:
+                if stream.credit.has_limits:
+                    stream.withdraw_credit(now)
+        elif demand.free > 0 and not (self.is_stalled or self.is_stopping):
             streams = [stream for stream in self._streams if stream.is_open and not stream.must_reopen]
-            share = math.ceil(free / max(1, len(streams)))
+            distribute(demand.free, [stream.credit for stream in streams], now)
             for stream in streams:
-                if 2 * stream.credit <= share:
-                    stream.grant(share - stream.credit)
+                if stream.credit.has_update:
+                    stream.leases.sendable.notify()
+
+    def _release(self, waiting: Iterable[Lease]) -> list[Lease]:
+        """Returns jobs that have not started to the queue. Requires the lock."""
+        released = list(waiting)
+        for lease in released:
+            self.ready.remove(lease)
+            lease.table.settle(lease, UNPROCESSED)
+        return released
+
+    def _release_cancelled(self) -> None:
+        with self._lock:
+            self._release(one for one in self.ready if one.job.cancel_requested)
 
     def _release_prefetched(self, now: float) -> None:
-        released: set[Leases] = set()
         with self._lock:
-            for lease in [one for one in self.ready if now >= one.received + PREFETCH_WAIT_MAX or now >= one.extend_at]:
-                self.ready.remove(lease)
-                lease.table.settle(lease, UNPROCESSED)
-                released.add(lease.table)
+            overdue = (one for one in self.ready if now >= one.received + PREFETCH_WAIT_MAX or now >= one.extend_at)
+            if tables := {lease.table for lease in self._release(overdue)}:
                 self.is_stalled = True
                 self._on_stall()
-        if released:
+        if tables:
             # The handlers have slowed down, and remaining credit would bring the same records back.
             for stream in self._streams:
-                if stream.credit > 1 or stream.leases in released:
-                    stream.withdraw_credit()
+                if stream.credit.has_limits or stream.credit.records > 1 or stream.leases in tables:
+                    stream.withdraw_credit(self._now())
             self.available.notify(1)
 
     def _check_canary_share(self) -> None:

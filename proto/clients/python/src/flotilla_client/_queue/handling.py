@@ -1,6 +1,5 @@
 """Calls a handler, and converts its result to a settlement."""
 
-import asyncio
 from collections.abc import Callable
 
 from .._modes import Mode, NotAwaitedError
@@ -15,6 +14,7 @@ Handler = Callable[[Job], object]
 
 
 async def handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
+    """Raises whatever is not an `Exception`, because only the caller knows whether it has interrupted the handler."""
     try:
         with job.process_span():
             try:
@@ -25,13 +25,18 @@ async def handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
         return failure(SettleRequest.OUTCOME_REJECT, str(reject))
     except Retry as retry:
         return failure(SettleRequest.OUTCOME_RETRY, str(retry), retry.delay)
-    except (Exception, asyncio.CancelledError) as error:
-        caller = mode.caller()
-        if isinstance(error, NotAwaitedError) or (isinstance(caller, asyncio.Task) and _is_cancelled(caller, error)):
-            raise
-        log.exception("the handler failed for %s/%d@%d in attempt %d", job.topic, job.partition, job.offset, job.attempt)
-        return failure(SettleRequest.OUTCOME_RETRY, f"{type(error).__name__}: {error}")
+    except NotAwaitedError:
+        raise
+    except Exception as error:
+        return fail_attempt(job, error)
     return ACK
+
+
+def fail_attempt(job: Job, error: BaseException) -> Settlement:
+    log.error(
+        "the handler failed for %s/%d@%d in attempt %d", job.topic, job.partition, job.offset, job.attempt, exc_info=error
+    )
+    return failure(SettleRequest.OUTCOME_RETRY, f"{type(error).__name__}: {error}")
 
 
 async def _call(mode: Mode, handler: Handler, job: Job) -> None:
@@ -50,8 +55,3 @@ def _raise_if_outcome(result: object) -> None:
     outcomes = (Reject, Release, Retry)
     if isinstance(result, outcomes) or (isinstance(result, type) and issubclass(result, outcomes)):
         raise result
-
-
-def _is_cancelled(task: asyncio.Task[object], error: BaseException) -> bool:
-    """A handler also raises CancelledError if it awaits another task that was cancelled."""
-    return isinstance(error, asyncio.CancelledError) and task.cancelling() > 0

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import get_args
 
 from .. import _check
-from .._errors import InvalidArgumentError
+from .._errors import InvalidArgumentError, UnsupportedError
 from .._proto import queue_pb2 as pb
 from .._session import Session
 from .._types import Cancellation, Data, Duration, JobPosition, JobState, JobStatus, Receipt, Record, Rescheduling
@@ -76,10 +76,13 @@ class Pages:
         return [_from_wire(job) for job in page.jobs]
 
 
-async def cancel(session: Session, topic: str, group: str, selector: pb.JobSelector | None, dry_run: bool) -> Cancellation:
+async def cancel(
+    session: Session, topic: str, group: str, selector: pb.JobSelector | None, revoke_leases: bool, dry_run: bool
+) -> Cancellation:
     request = pb.CancelRequest(
         topic=_check.name("topic", topic),
         group_id=_check.group(group),
+        revoke_leases=_check.flag("revoke_leases", revoke_leases),
         validate_only=_check.flag("dry_run", dry_run),
         **{field.name: value for field, value in (selector.ListFields() if selector else ())},
     )
@@ -90,6 +93,9 @@ async def cancel(session: Session, topic: str, group: str, selector: pb.JobSelec
         totals = {name: total + getattr(page, name) for name, total in totals.items()}
         covers_leased &= page.covers_leased
         request.page_token, has_more = page.next_page_token, bool(page.next_page_token)
+    if revoke_leases and totals["leased"]:
+        effect = "" if dry_run else "the request took effect, but "
+        raise UnsupportedError(f"{effect}the node ignored revoke_leases; upgrade the cluster to feature level 17")
     return Cancellation(**totals, covers_leased=covers_leased)
 
 
@@ -100,12 +106,14 @@ async def reschedule(
     selector: pb.JobSelector | None,
     due: datetime | None,
     delay: Duration | None,
+    revoke_leases: bool,
     dry_run: bool,
 ) -> Rescheduling:
     request = pb.RescheduleRequest(
         topic=_check.name("topic", topic),
         group_id=_check.group(group),
         selector=selector,
+        revoke_leases=_check.flag("revoke_leases", revoke_leases),
         validate_only=_check.flag("dry_run", dry_run),
     )
     if (due is None) == (delay is None):

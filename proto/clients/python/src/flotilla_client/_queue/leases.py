@@ -1,6 +1,7 @@
 """The leases of one partition, and the settlements that wait to be sent."""
 
 import math
+import uuid
 from collections import deque
 from collections.abc import Callable, Iterable
 
@@ -48,14 +49,9 @@ class Lease:
         "tenant",
     )
 
-    def __init__(self, table: "Leases", delivery: pb.Delivery, now: float) -> None:
-        schema_id = delivery.schema_id if delivery.HasField("schema_id") else None
-        self.job = _codec.convert(
-            Job, delivery.record, table.source, delivery.offset, delivery.timestamp_ms, schema_id, table.group
-        )
-        self.job.attempt = self.attempt = delivery.delivery_count
-        # Delivery.lease_expires is not used, because the node's clock can differ from this one.
-        self.job._expires = now + table.group_duration
+    def __init__(self, table: "Leases", job: Job, delivery: pb.Delivery, now: float) -> None:
+        self.job = job
+        self.attempt = job.attempt
         self.table = table
         self.id = delivery.delivery_id
         self.priority = delivery.priority
@@ -77,6 +73,9 @@ class Lease:
         """Takes the right to settle the job. Requires the dispatcher's lock."""
         was_claimed, self.is_claimed = self.is_claimed, True
         return not was_claimed
+
+    def may_start(self) -> bool:
+        return self.is_confirmed and not (self.job.lease_lost or self.job.cancel_requested)
 
     def has_result(self) -> bool:
         return self.has_ended
@@ -106,6 +105,8 @@ class Leases:
         self._own_duration = duration
         self.report = report
         self._deferred: list[tuple[Lease, Settlement]] = []
+        # Identifies this table in the jobs that it has set aside. It changes when their delivery IDs become invalid.
+        self._token = uuid.uuid4().hex
 
     @property
     def duration(self) -> float:
@@ -126,9 +127,17 @@ class Leases:
 
     def add(self, deliveries: pb.Deliveries) -> list[Lease]:
         now = _clock.monotonic()
-        leases = [Lease(self, delivery, now) for delivery in deliveries.deliveries]
+        leases = [Lease(self, self._job(delivery, now), delivery, now) for delivery in deliveries.deliveries]
         self.held.update((lease.id, lease) for lease in leases)
         return leases
+
+    def _job(self, delivery: pb.Delivery, now: float) -> Job:
+        schema_id = delivery.schema_id if delivery.HasField("schema_id") else None
+        job = _codec.convert(Job, delivery.record, self.source, delivery.offset, delivery.timestamp_ms, schema_id, self.group)
+        job.attempt = delivery.delivery_count
+        # Delivery.lease_expires is not used, because the node's clock can differ from this one.
+        job._expires = now + self.group_duration
+        return job
 
     def next_request(self) -> pb.ReceiveRequest | None:
         request = pb.ReceiveRequest(settle=pb.SettleRequest(group_id=self.group))
@@ -153,6 +162,8 @@ class Leases:
     def apply(self, response: pb.SettleResponse) -> None:
         for (lease, settlement), result in zip(self.in_flight, response.results, strict=True):
             error = status.from_message(result.error) if result.HasField("error") else None
+            if result.cancel_requested:
+                lease.job._cancel_requested = True
             if error and (error.retriable or error.outcome_unknown) and self.sent_at < lease.failing_since + _SETTLE_TIMEOUT:
                 self._defer(lease, settlement)
             elif settlement is not _EXTEND:
@@ -174,6 +185,20 @@ class Leases:
         self.held.pop(lease.id, None)
         lease.has_ended = True
 
+    def set_aside(self, lease: Lease) -> None:
+        """Forgets a lost lease, which may never be settled. Its job keeps what a late acknowledgement needs."""
+        if lease.id in self.held:
+            lease.job._lost_delivery = self._token, lease.id
+        self.forget(lease)
+
+    def restore(self, job: Job) -> Lease | None:
+        """Returns a claimed lease for a job that this table has set aside, at most once."""
+        if not job._lost_delivery or job._lost_delivery[0] != self._token:
+            return None
+        lease = Lease(self, job, pb.Delivery(delivery_id=job._lost_delivery[1]), _clock.monotonic())
+        job._lost_delivery, lease.is_claimed, lease.is_revoked = None, True, True
+        return lease if self.held.setdefault(lease.id, lease) is lease else None
+
     def disconnect(self) -> None:
         """Schedules the request in flight to be sent again."""
         for entry in self.in_flight:
@@ -186,6 +211,7 @@ class Leases:
 
     def abandon(self, cause: str) -> None:
         """Ends all leases without a response from the leader."""
+        self._token = uuid.uuid4().hex
         self.disconnect()
         self.retry_deferred()
         while self.outbox:

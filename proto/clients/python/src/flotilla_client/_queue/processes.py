@@ -22,7 +22,7 @@ from . import child
 from .handling import Handler
 from .leases import ACK, RELEASE, Settlement, failure
 
-# How often the thread checks the lease, and whether a process has ended whose own children keep its pipes open.
+# How often the thread checks the job, and whether a process has ended whose own children keep its pipes open.
 _CHECK_INTERVAL = 0.1
 
 
@@ -124,12 +124,15 @@ class HandlerProcess:
         return None
 
     def _receive(self, process: BaseProcess, connection: Connection, job: Job | None) -> bytes:
+        sent: set[str] = set()
         while not connection.poll(_CHECK_INTERVAL):
             if self._is_killed or not (process.is_alive() or connection.poll()):
                 raise EOFError
-            if job and job.lease_lost:
-                job = None
-                connection.send(child.LEASE_LOST)
+            notices = {child.LEASE_LOST: job.lease_lost, child.CANCEL_REQUESTED: job.cancel_requested} if job else {}
+            for notice, applies in notices.items():
+                if applies and notice not in sent:
+                    sent.add(notice)
+                    connection.send(notice)
         if isinstance(message := connection.recv(), BaseException):
             raise message
         return message or b""

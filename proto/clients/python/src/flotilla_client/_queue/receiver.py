@@ -9,6 +9,7 @@ from .._options import ReceiverOptions
 from .._produce.outcomes import CommitBarrier
 from .._session import Resource, Session
 from .._types import Duration, Job, Jobs
+from .credit import LOOKAHEAD, Demand
 from .dispatcher import Dispatcher
 from .leases import ACK, LEASE_MAX, UNPROCESSED, Lease, Settlement, describe, job_list, not_held
 
@@ -16,27 +17,37 @@ from .leases import ACK, LEASE_MAX, UNPROCESSED, Lease, Settlement, describe, jo
 _WAIT_MIN = 0.1
 # How long an incomplete batch waits for the deliveries of other partitions.
 _LINGER = 0.02
-# How long a job can still be settled after its lease has expired on this clock.
+# How long a lease is kept after it has expired on this clock. Afterwards, its job can only be acknowledged.
 _EXPIRY_GRACE = 60
 
 
 class _Inbox(Dispatcher):
     """Requests only as many jobs as the application is waiting for."""
 
-    wanted = 0
+    _wanted = 0
+    _paused_at = 0.0
 
     def request(self, count: int) -> None:
         with self._lock:
-            self.wanted, self.is_stalled = count, False
-        _runtime.post(self._grant_credit)
+            self._wanted, self.is_stalled = count, False
+        _runtime.post(self._update_credit)
+
+    def pause(self) -> None:
+        """The credit remains for the lookahead, so that a loop does not withdraw it after each call."""
+        self._paused_at, self._wanted = self._now(), 0
 
     def take(self, count: int) -> list[Lease]:
         with self._lock:
-            self.wanted = 0
+            self.pause()
             return [self._take_next() for _ in range(min(count, len(self.ready)))]
 
-    def _demand(self) -> int:
-        return self.wanted - len(self.ready)
+    # The remaining methods run on the I/O thread.
+
+    def claim_lost(self, job: Job) -> Lease | None:
+        return next(filter(None, (stream.leases.restore(job) for stream in self._streams)), None)
+
+    def _demand(self, now: float) -> Demand:
+        return Demand(self._wanted - len(self.ready), is_full=not self._wanted and now > self._paused_at + LOOKAHEAD)
 
     def _maintain(self, now: float) -> None:
         with self._lock:
@@ -46,7 +57,7 @@ class _Inbox(Dispatcher):
                 elif now > lease.job._expires + _EXPIRY_GRACE:
                     lease.is_revoked = True
                 if lease.is_revoked and lease.claim():
-                    lease.table.forget(lease)
+                    lease.table.set_aside(lease)
 
 
 class ReceiverCore(Resource):
@@ -82,7 +93,8 @@ class ReceiverCore(Resource):
                 if jobs := await self._confirm(inbox.take(max_jobs)):
                     return jobs
         finally:
-            inbox.wanted, self._is_receiving = 0, False
+            inbox.pause()
+            self._is_receiving = False
 
     async def settle(self, jobs: Jobs, outcome: Settlement) -> None:
         self.check()
@@ -117,7 +129,7 @@ class ReceiverCore(Resource):
         try:
             if unconfirmed := [lease for lease in leases if not lease.is_confirmed]:
                 await self.session.call(self._await_extensions, unconfirmed)
-            started = {lease for lease in leases if lease.is_confirmed and not lease.job.lease_lost}
+            started = {lease for lease in leases if lease.may_start()}
             return [lease.job for lease in leases if lease in started]
         finally:
             for lease in leases:
@@ -149,20 +161,26 @@ class ReceiverCore(Resource):
         self._check_running()
 
     async def _settle(self, jobs: list[tuple[Job, Lease | None]], outcome: Settlement) -> None:
-        claimed = {lease for _, lease in jobs if lease and self._inbox.claim(lease)}
-        for _, lease in jobs:
-            if lease and lease in claimed:
-                lease.table.settle(lease, outcome)
+        jobs = [(job, self._claim(job, lease, outcome)) for job, lease in jobs]
+        claimed = [lease for _, lease in jobs if lease]
+        for one in claimed:
+            one.table.settle(one, outcome)
         deadline = _clock.monotonic() + self.session.transport.settings.timeout
-        for lease in claimed:
-            if not await IO.until(lease.table.extended, lease.has_result, deadline - _clock.monotonic()):
-                raise _no_response(lease)
+        for one in claimed:
+            if not await IO.until(one.table.extended, one.has_result, deadline - _clock.monotonic()):
+                raise _no_response(one)
         for job, lease in jobs:
-            if not lease or lease not in claimed:
+            if not lease:
                 raise not_held(job)
             if lease.error:
                 lease.error.message = f"{describe(job)}: {lease.error.message}"
                 raise lease.error
+
+    def _claim(self, job: Job, lease: Lease | None, outcome: Settlement) -> Lease | None:
+        if lease and self._inbox.claim(lease):
+            return lease
+        # The leader accepts an acknowledgement until the job is delivered again.
+        return self._inbox.claim_lost(job) if outcome is ACK else None
 
     async def _extend(self, jobs: list[tuple[Job, Lease | None]], duration: float | None) -> None:
         leases = [lease for _, lease in jobs if lease]

@@ -13,12 +13,12 @@ from .._session import Session
 from .._types import Job
 from . import admin
 from .breaker import Breaker
+from .credit import Capacity, Demand
 from .dispatcher import Dispatcher
 from .leases import ACK, LEASE_MAX, UNPROCESSED, Lease, Settlement, failure
 
-# Records are requested this long before a handler is expected to be free.
-_LOOKAHEAD = 0.2
 _EMPTY_CHECK_INTERVAL = 0.2
+_BREAKER_LIMITS = {"closed": None, "half open": 1, "open": 0}
 
 
 class Scheduler(Dispatcher):
@@ -34,7 +34,7 @@ class Scheduler(Dispatcher):
         """`on_timeout` receives the slot of a handler that has timed out."""
         super().__init__(session, group, options, report, on_error)
         self.concurrency = _check.integer("concurrency", options.get("concurrency", 1), 1, 10_000)
-        self._prefetch = _check.integer("prefetch", options.get("prefetch", 500), 0, 10_000)
+        prefetch = _check.integer("prefetch", options.get("prefetch", 500), 0, 10_000)
         timeout = options.get("handler_timeout")
         self._timeout = None if timeout is None else _check.seconds("handler_timeout", timeout, high=LEASE_MAX)
         self._on_timeout = on_timeout
@@ -42,8 +42,7 @@ class Scheduler(Dispatcher):
         self._breaker = Breaker(options)
         if (tenant_breaker := self._breaker.for_tenants()).failures:
             self._template.tenant_breaker.CopyFrom(tenant_breaker)
-        # The moving average of the handler's duration, or 0 if it is unknown.
-        self._average = 0.0
+        self._capacity = Capacity(self.concurrency, prefetch)
         self._deadlines: dict[Lease, tuple[float, object]] = {}
         self._started = 0
 
@@ -57,6 +56,8 @@ class Scheduler(Dispatcher):
             if not self._can_start() or self.is_stopping:
                 return None
             self._started += 1
+            # A start leaves the demand unchanged until the lookahead has elapsed, so the I/O thread is not woken.
+            self._capacity.record_start(self._now())
             return self._take_next()
 
     def start_timeout(self, lease: Lease, slot: object) -> None:
@@ -67,23 +68,27 @@ class Scheduler(Dispatcher):
     def finish(self, lease: Lease, outcome: Settlement, duration: float, *, is_timeout: bool = False) -> bool:
         """Returns False if a timeout or the shutdown has already ended the job."""
         breaker = self._breaker
+        # A handler may stop a cancelled job by raising, which is no evidence of an outage.
+        has_failed = outcome.outcome == SettleRequest.OUTCOME_RETRY and not lease.job.cancel_requested
         with self._lock:
             self._deadlines.pop(lease, None)
             if not self._running.pop(id(lease.job), None):
                 return False
             lease.has_timed_out = is_timeout
             if outcome is not UNPROCESSED:
-                self._average = (7 * (self._average or duration) + duration) / 8
+                self._capacity.record_duration(duration)
             before = breaker.state
             if outcome is ACK:
                 breaker.record_success()
-            elif outcome.outcome == SettleRequest.OUTCOME_RETRY:
+            elif has_failed:
                 breaker.record_failure(self._now(), lease.attempt == 1, lease.tenant)
             state, is_claimed = breaker.state, lease.claim()
         if is_claimed:
             lease.table.settle(lease, outcome)
-        if lease.tenant is not None and outcome.outcome in (ACK.outcome, SettleRequest.OUTCOME_RETRY):
-            self._observe_tenant(lease.tenant, has_failed=outcome is not ACK)
+        if not self.ready and (lease.table.in_flight or not is_claimed):
+            post(self._update_credit)  # Otherwise, sending the settlement does so, or the handler has another job.
+        if lease.tenant is not None and (has_failed or outcome is ACK):
+            self._observe_tenant(lease.tenant, has_failed)
         if state != before:
             group = self._template.group_id
             if state == "open":
@@ -97,9 +102,7 @@ class Scheduler(Dispatcher):
     def _observe_tenant(self, tenant: int, has_failed: bool) -> None:
         with self._lock:
             if self._breaker.record_tenant_result(tenant, has_failed):
-                for lease in [one for one in self.ready if one.tenant == tenant]:
-                    self.ready.remove(lease)
-                    lease.table.settle(lease, UNPROCESSED)
+                self._release(one for one in self.ready if one.tenant == tenant)
 
     def _can_start(self) -> bool:
         state = self._breaker.state
@@ -128,16 +131,11 @@ class Scheduler(Dispatcher):
                 on_empty()
                 return
 
-    def _demand(self) -> int:
-        if (state := self._breaker.state) != "closed":
-            capacity = 0 if state == "open" else 1
-        else:
-            turns = _LOOKAHEAD / max(self._average, 1e-6) if self._average else 0
-            capacity = self.concurrency + min(self._prefetch, int(turns * self.concurrency))
-        return capacity - len(self.ready) - len(self._running)
+    def _demand(self, now: float) -> Demand:
+        return self._capacity.demand(len(self._running), len(self.ready), _BREAKER_LIMITS[self._breaker.state], now)
 
     def _on_stall(self) -> None:
-        self._average = 0
+        self._capacity.forget_durations()
 
     def _on_progress(self, delivered: list[Lease]) -> None:
         super()._on_progress(delivered)
@@ -162,7 +160,7 @@ class Scheduler(Dispatcher):
         self._template.probe = self._breaker.probe
         for stream in self._streams:
             if self._breaker.state == "open":
-                stream.withdraw_credit()
+                stream.withdraw_credit(self._now())
             stream.leases.sendable.notify()
         self._on_progress([])
         self.available.notify(len(self.ready))

@@ -16,41 +16,52 @@ from .._proto import queue_pb2 as pb
 from .._proto.log_pb2 import Credit
 from .._runtime import log
 from .._session import Session
+from .credit import StreamCredit
 from .leases import DEFAULT_LEASE, Lease, Leases
 
 
 class Stream:
     def __init__(
-        self, session: Session, template: pb.ReceiveRequest.Open, leases: Leases, on_progress: Callable[[list[Lease]], None]
+        self,
+        session: Session,
+        template: pb.ReceiveRequest.Open,
+        leases: Leases,
+        on_progress: Callable[[list[Lease]], None],
+        on_cancelled: Callable[[], None],
     ) -> None:
         """All streams of a worker share `template`. `on_progress` receives the new leases, if any, after each message."""
         self.leases = leases
         self.is_open = False
         self.has_ended = False
         self.lacks_canary_share = False
-        # The number of records that the leader may still deliver.
-        self.credit = 0
+        self.credit = StreamCredit(has_limits=False)
+        # Until the leader has confirmed that no delivery is in transit.
         self.is_withdrawing = False
-        self._unsent_credit = 0
+        self._must_send_barrier = False
         self._probe = template.probe
         self._session = session
         self._template = template
         self._on_progress = on_progress
+        self._on_cancelled = on_cancelled
         self._backoff = Backoff(f"receive from {leases.source}")
 
     @property
     def must_reopen(self) -> bool:
-        return self.is_withdrawing or self._probe != self._template.probe
+        return (self.is_withdrawing and not self.credit.has_limits) or self._probe != self._template.probe
 
-    def grant(self, records: int) -> None:
-        self.credit += records
-        self._unsent_credit += records
-        self.leases.sendable.notify()
+    def withdraw_credit(self, now: float) -> None:
+        """A stream to an older node is reopened, which also returns the deliveries that are still in transit."""
+        if self.credit.records:
+            if self.credit.has_limits:
+                self.credit.withdraw(now)
+            else:
+                self.is_withdrawing = True
+            self.leases.sendable.notify()
 
-    def withdraw_credit(self) -> None:
-        """Reopens the stream, which also returns the deliveries that are still in transit."""
-        if self.credit:
-            self.is_withdrawing = True
+    def confirm_withdrawal(self) -> None:
+        """A withdrawal has no response, so an empty settlement request follows it. Earlier deliveries precede its response."""
+        if self.credit.has_limits and not self.is_withdrawing:
+            self.is_withdrawing = self._must_send_barrier = True
             self.leases.sendable.notify()
 
     async def run(self) -> None:
@@ -85,19 +96,26 @@ class Stream:
         finally:
             for task in tasks:
                 task.cancel()
-            self.is_open, self.credit, self._unsent_credit = False, 0, 0
+            self.is_open, self.credit, self._must_send_barrier = False, StreamCredit(has_limits=False), False
             self.leases.disconnect()
             await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _write(self, call: Call) -> None:
         """Returns when the stream must be reopened."""
         leases = self.leases
+        self._template.sequence += 1
         first, self._probe = pb.ReceiveRequest(open=self._template), self._template.probe
         first.open.partitions.add(topic=leases.source.topic, partition=leases.source.partition)
         first.open.held.extend(lease.id for lease in leases.held.values() if lease.outcome or not lease.is_revoked)
         await send(call, first)
         is_responsive = await IO.until(leases.sendable, lambda: self.is_open, ATTEMPT_TIMEOUT)
         while is_responsive:
+            # The limit precedes the settlements. Otherwise, a released job would come straight back.
+            while self.credit.has_limits and self.credit.has_update:
+                await send(call, pb.ReceiveRequest(credit_limit={"records": self.credit.take_update()}))
+            if self._must_send_barrier:
+                self._must_send_barrier = False
+                await send(call, pb.ReceiveRequest(settle={"group_id": leases.group}))
             if not leases.in_flight:
                 if self.must_reopen:
                     return
@@ -105,15 +123,16 @@ class Stream:
                     if request := leases.next_request():
                         await send(call, request)
                     self._on_progress([])
-            if records := self._unsent_credit:
-                self._unsent_credit = 0
-                await send(call, pb.ReceiveRequest(credit=Credit(records=records)))
+            if self.credit.has_update and not self.credit.has_limits:
+                await send(call, pb.ReceiveRequest(credit=Credit(records=self.credit.take_update())))
             await IO.until(leases.sendable, self._can_write, ATTEMPT_TIMEOUT)
             is_responsive = not leases.in_flight or _clock.monotonic() < leases.sent_at + ATTEMPT_TIMEOUT
         raise UnavailableError(f"the leader of {leases.source} did not respond", action="RETRY")
 
     def _can_write(self) -> bool:
-        return bool(self._unsent_credit or (not self.leases.in_flight and (self.leases.outbox or self.must_reopen)))
+        if self.credit.has_update or self._must_send_barrier:
+            return True
+        return not self.leases.in_flight and bool(self.leases.outbox or self.must_reopen)
 
     async def _read(self, call: Call) -> None:
         while (message := await call.read()) is not None:
@@ -124,8 +143,12 @@ class Stream:
                     self._update_group(response.group)
                 case "deliveries":
                     delivered = self.leases.add(response.deliveries)
-                    self.credit = max(0, self.credit - len(delivered))
+                    self.credit.record_delivery(len(delivered))
                     self._backoff.reset()
+                case "empty":
+                    self.credit.record_empty()
+                case "settled" if not response.settled.results:
+                    self.is_withdrawing = False
                 case "settled":
                     self.leases.apply(response.settled)
                     self._backoff.reset()
@@ -133,6 +156,11 @@ class Stream:
                     for delivery_id in response.lease_lost.delivery_ids:
                         if lease := self.leases.held.get(delivery_id):
                             lease.revoke()
+                case "cancelled":
+                    for delivery_id in response.cancelled.delivery_ids:
+                        if lease := self.leases.held.get(delivery_id):
+                            lease.job._cancel_requested = True
+                    self._on_cancelled()
             self._on_progress(delivered)
         raise UnavailableError(f"the leader of {self.leases.source} closed the stream", action="RETRY")
 
@@ -152,6 +180,7 @@ class Stream:
         self.leases.group_duration = state.custom_policy.lease_duration.ToMilliseconds() / 1000 or DEFAULT_LEASE
         if not self.is_open:
             self.is_open, self.is_withdrawing = True, False
+            self.credit = StreamCredit(has_limits=state.credit_limits)
             self.leases.sendable.notify()
 
 

@@ -1,6 +1,8 @@
 """Runs handlers and shuts them down, on the application's side."""
 
 import asyncio
+import signal
+import threading
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
@@ -8,13 +10,13 @@ from contextvars import ContextVar
 
 from .. import _check, _clock, _runtime
 from .._errors import FlotillaError
-from .._modes import Condition, Mode, Signal
+from .._modes import Condition, Mode, NotAwaitedError, Signal
 from .._options import WorkerOptions
 from .._runtime import log
 from .._session import CLOSE_TIMEOUT, Resource, Session
 from .._types import Job
 from . import sigterm
-from .handling import handle
+from .handling import fail_attempt, handle
 from .leases import RELEASE, UNPROCESSED, Lease
 from .processes import HandlerProcess, pickle_handler
 from .scheduler import Scheduler
@@ -243,8 +245,8 @@ class WorkerCore(Resource):
                     lambda: lease.is_confirmed or lease.is_revoked or dispatcher.is_stopping,
                     CLOSE_TIMEOUT,
                 )
-            if lease.is_confirmed and not lease.job.lease_lost:
-                outcome = RELEASE  # Applies if the handler is cancelled or exits.
+            if lease.may_start():
+                outcome = RELEASE  # Applies if the handler is interrupted.
                 dispatcher.start_timeout(lease, slot)
                 if process := self._processes.get(slot):
                     try:
@@ -253,9 +255,27 @@ class WorkerCore(Resource):
                         process.kill()
                         raise
                 else:
-                    outcome = await handle(self._mode, self._handler, lease.job)
+                    try:
+                        outcome = await handle(self._mode, self._handler, lease.job)
+                    except BaseException as error:
+                        if isinstance(error, NotAwaitedError) or self._is_interruption(error, lease, slot):
+                            raise
+                        outcome = fail_attempt(lease.job, error)
+                        if isinstance(error, SystemExit | KeyboardInterrupt):
+                            raise
+                        if isinstance(slot, asyncio.Task):
+                            slot.uncancel()  # The handler may have cancelled its own task.
         finally:
             dispatcher.finish(lease, outcome, _clock.perf_counter() - started)
+
+    def _is_interruption(self, error: BaseException, lease: Lease, slot: object) -> bool:
+        """Whether the cause of an error is outside the handler, so that it must not cost the job an attempt."""
+        is_ending = self._dispatcher.is_stopping or _is_cancelled(self._runner)
+        if isinstance(error, asyncio.CancelledError):  # A handler also raises it if it awaits a cancelled task.
+            return _is_cancelled(slot) and (is_ending or lease.has_timed_out)
+        if isinstance(slot, asyncio.Task) and asyncio.current_task(slot.get_loop()) is not slot:
+            return True  # The garbage collector is closing the coroutine of an abandoned event loop.
+        return is_ending or (isinstance(error, KeyboardInterrupt) and _receives_ctrl_c())
 
     def _on_timeout(self, slot: object) -> None:
         self._abandoned.add(slot)
@@ -280,3 +300,13 @@ class WorkerCore(Resource):
         self._signalled_at = self._signalled_at or now
         self._is_aborted = now > self._signalled_at + _SIGNAL_DEBOUNCE
         self.stop()
+
+
+def _is_cancelled(caller: object) -> bool:
+    return isinstance(caller, asyncio.Task) and caller.cancelling() > 0
+
+
+def _receives_ctrl_c() -> bool:
+    """Whether Ctrl-C raises in the current code. `asyncio.run` cancels its main task instead."""
+    is_main = threading.current_thread() is threading.main_thread()
+    return is_main and signal.getsignal(signal.SIGINT) is signal.default_int_handler
