@@ -1,5 +1,6 @@
 // Topic administration.
 
+import { isDeepStrictEqual } from "node:util";
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import * as check from "./check.js";
 import { AlreadyExistsError, type FlotillaError, invalid, NotFoundError } from "./errors.js";
@@ -71,9 +72,24 @@ export async function create(session: Session, topic: string, options: CreateTop
     logWarnings(session, created.warnings);
     return fromWire(created);
   } catch (error) {
-    if (existOk && error instanceof AlreadyExistsError) return describe(session, topic, { signal });
-    throw error;
+    if (!(existOk && error instanceof AlreadyExistsError)) throw error;
+    const existing = await describe(session, topic, { signal });
+    warnOfDifferences(session, existing, options);
+    return existing;
   }
+}
+
+function warnOfDifferences({ warn }: Session, existing: Topic, options: TopicOptions): void {
+  const differences = (Object.keys(UPDATE_PATHS) as (keyof TopicSettings)[]).flatMap((name) => {
+    const [actual, requested] = [existing[name], options[name]].map((value) => {
+      if (typeof value === "number") return Math.ceil(value);
+      return check.isPlainObject(value) ? { ...value } : value;
+    });
+    if (requested === undefined || isDeepStrictEqual(actual, requested)) return [];
+    return `${name} is ${JSON.stringify(actual)} instead of ${JSON.stringify(requested)}`;
+  });
+  if (differences.length === 0) return;
+  warn(`topic ${existing.name} already exists and was not changed: ${differences.join(", ")}`);
 }
 
 /** @internal */

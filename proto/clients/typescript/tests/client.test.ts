@@ -172,6 +172,20 @@ test("a node of another cluster is skipped, unless no other node can serve the r
   }
 });
 
+test("creating an existing topic logs the requested settings that differ", async (t) => {
+  const { node, client, warnings } = await setUp(t);
+  node.on(Admin.method.createTopic, (call) => call.refuse("ALREADY_EXISTS"));
+  node.on(Admin.method.getTopic, (call) =>
+    call.reply({ topic: "t", partitionCount: 1, labels: { a: "1", b: "2" }, config: { retention: { seconds: 2n } } }),
+  );
+  const same = { existOk: true, retentionMs: 1999.5, retentionBytes: null, labels: { b: "2", a: "1" } };
+  await client.createTopic("t", same);
+  await client.createTopic("t", { ...same, partitions: 3, dedupWindowMs: 1000 });
+  assert.deepEqual(warnings, [
+    "flotilla: topic t already exists and was not changed: partitions is 1 instead of 3, dedupWindowMs is null instead of 1000",
+  ]);
+});
+
 test("a deletion with an unknown outcome is not repeated", async (t) => {
   const { node, client } = await setUp(t);
   const deleting = client.deleteTopic("t");
