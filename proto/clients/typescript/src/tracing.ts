@@ -86,7 +86,7 @@ export async function inSendSpan<T>(
 
 /** Runs `run` in the record's context. Without one, the span starts a trace. */
 export function inProcessSpan<T>(
-  record: ConsumedRecord,
+  record: ConsumedRecord & { readonly attempt?: number },
   group: string | undefined,
   run: () => T | PromiseLike<T>,
 ): T | PromiseLike<T> {
@@ -96,6 +96,7 @@ export function inProcessSpan<T>(
   const id = record.header("correlation-id");
   const attributes = {
     "messaging.flotilla.offset": Number(record.offset),
+    "messaging.flotilla.attempt": record.attempt,
     "messaging.consumer.group.name": group,
     "messaging.message.conversation_id": id?.toString(isUtf8(id) ? "utf8" : "hex").slice(0, CORRELATION_ID_MAX),
   };
@@ -127,12 +128,22 @@ async function inSpan<T>(
   try {
     return await api.context.with(context, () => run(context));
   } catch (error) {
-    const name = error instanceof Error ? error.name : "_OTHER";
-    span.setAttribute("error.type", error instanceof FlotillaError ? error.reason : name);
-    span.setStatus({ code: api.SpanStatusCode.ERROR, message: describe(error) });
+    const { type, message } = classify(error);
+    span.setAttribute("error.type", type);
+    span.setStatus({ code: api.SpanStatusCode.ERROR, message });
     throw error;
   } finally {
     span.end();
+  }
+}
+
+/** A value that cannot be read must still reach the caller unchanged. */
+function classify(error: unknown): { type: string; message?: string } {
+  try {
+    const name = error instanceof Error ? error.name : "_OTHER";
+    return { type: error instanceof FlotillaError ? error.reason : name, message: describe(error) };
+  } catch {
+    return { type: "_OTHER" };
   }
 }
 

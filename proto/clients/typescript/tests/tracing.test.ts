@@ -10,7 +10,7 @@ import { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } 
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { Log } from "../src/codec/batch.js";
 import type { ConsumedRecord } from "../src/index.js";
-import { startServer } from "../src/testing.js";
+import { createJob, startServer } from "../src/testing.js";
 import { setUp } from "./fake.js";
 
 const skip = !process.env.FLOTILLA_BIN && "FLOTILLA_BIN is not set";
@@ -148,6 +148,13 @@ test("the context arrives", { skip }, async (t) => {
       }
     });
   }
+});
+
+test("the span of a job has its attempt", async () => {
+  await createJob("v", { topic: "retried", attempt: 3 }).withSpan(() => undefined);
+  const find = () => exporter.getFinishedSpans().find(({ name }) => name === "process retried");
+  while (!find()) await setImmediate();
+  assert.equal(find()?.attributes["messaging.flotilla.attempt"], 3);
 });
 
 test("a request carries the send span", async (t) => {
