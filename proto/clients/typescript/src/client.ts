@@ -176,12 +176,12 @@ export class Client {
     return jobs.list(this.#session, topic, options);
   }
 
-  /** Prevents all future deliveries of jobs, without a dead letter. A running job is not interrupted. */
+  /** Prevents all future deliveries of jobs, without a dead letter. A worker aborts `cancelSignal` of a running job. */
   cancelJobs(topic: string, options: CancelOptions): Promise<jobs.Cancellation> {
     return jobs.cancel(this.#session, topic, options);
   }
 
-  /** Replaces the delivery time and any backoff of jobs, but not their expiry time. Running jobs are unchanged. */
+  /** Replaces the delivery time and any backoff of jobs, but not their expiry time. Running jobs need `revokeLeases`. */
   rescheduleJobs(topic: string, options: RescheduleOptions): Promise<jobs.Rescheduling> {
     return jobs.reschedule(this.#session, topic, options);
   }

@@ -265,8 +265,8 @@ export interface QueueGroupOptions extends CallOptions {
   /** The limit of one tenant's leased jobs in each partition. Requires `fairBy`. `null` removes it. */
   maxInFlightPerTenant?: (number | null) | undefined;
   /**
-   * Settings by name, as text, such as `{ hold_retention: "false" }`. `null` restores a default. A setting's own option
-   * takes precedence.
+   * Settings by name, as text, such as `{ unique: "true", max_releases: "5" }`. `null` restores a default. A setting's own
+   * option takes precedence.
    */
   settings?: Readonly<Record<string, string | null>> | undefined;
 }
@@ -303,6 +303,11 @@ export interface ListJobsOptions extends JobSelection {
 export interface CancelOptions extends JobSelection {
   /** Only counts the jobs. */
   dryRun?: boolean | undefined;
+  /**
+   * Whether to end the leases of running jobs, so that the change applies to them at once. Their handlers may still be
+   * running when the next job of a key starts. Requires feature level 17. Default false.
+   */
+  revokeLeases?: boolean | undefined;
 }
 
 /** Select the jobs as for a cancellation, and pass either `due` or `delayMs`, at most 366 days ahead. */
@@ -390,7 +395,7 @@ export interface TopicOptions extends CallOptions {
 }
 
 export interface CreateTopicOptions extends TopicOptions {
-  /** Whether to return an existing topic unchanged instead of failing. Default false. */
+  /** Whether to return an existing topic unchanged instead of failing. Logs the settings that differ. Default false. */
   existOk?: boolean | undefined;
 }
 

@@ -44,6 +44,17 @@ test("the counts of all pages are added, and an empty array selects no jobs", as
   assert((await client.listJobs("t", { group, states: [] }).next()).done);
 });
 
+test("a cancellation fails if the node has not revoked the leases", async (t) => {
+  const { node, client } = await setUp(t);
+  const options = { group, key: "k", revokeLeases: true };
+  node.on(cancel, (call) => call.reply(call.request.revokeLeases ? { cancelled: 1n } : { leased: 1n }));
+  assert.equal((await client.cancelJobs("t", options)).cancelled, 1);
+  node.on(cancel, (call) => call.reply({ leased: 1n }));
+  await assert.rejects(client.cancelJobs("t", options), { name: "UnsupportedError", message: /feature level 17/ });
+  node.on(reschedule, (call) => call.reply({ rescheduled: call.request.revokeLeases ? 2n : 0n, leased: 1n }));
+  assert.deepEqual(await client.rescheduleJobs("t", { ...options, delayMs: 0 }), { rescheduled: 2, leased: 1 });
+});
+
 test("invalid selections and times report the remedy", async (t) => {
   const { client } = await setUp(t);
   const cases = [

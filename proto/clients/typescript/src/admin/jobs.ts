@@ -2,7 +2,7 @@
 
 import { durationFromMs, type Timestamp, timestampDate, timestampFromDate } from "@bufbuild/protobuf/wkt";
 import * as check from "../check.js";
-import { invalid } from "../errors.js";
+import { createError, invalid } from "../errors.js";
 import { Job_State, Queue, type Job as WireJob } from "../generated/flotilla/v1/queue_pb.js";
 import { withJson } from "../json.js";
 import type {
@@ -83,7 +83,7 @@ export interface Cancellation {
 /** The unsettled jobs that `rescheduleJobs` has matched. */
 export interface Rescheduling {
   rescheduled: number;
-  /** Unchanged, because a worker holds them. */
+  /** Unchanged, because a worker holds them or an open transaction settles them. */
   leased: number;
 }
 
@@ -106,7 +106,11 @@ const LIST_RULES: check.Rules<ListJobsOptions> = {
   },
   pageSize: check.integer(1, 1000),
 };
-const CANCEL_RULES: check.Rules<CancelOptions> = { ...SELECTION_RULES, dryRun: check.boolean };
+const CANCEL_RULES: check.Rules<CancelOptions> = {
+  ...SELECTION_RULES,
+  dryRun: check.boolean,
+  revokeLeases: check.boolean,
+};
 const RESCHEDULE_RULES: check.Rules<RescheduleOptions> = {
   ...CANCEL_RULES,
   due: check.rule("a valid Date", check.isDate),
@@ -153,8 +157,9 @@ export async function* list(
 export async function cancel({ transport }: Session, topic: string, options: CancelOptions): Promise<Cancellation> {
   check.name("topic", topic);
   check.options(options, CANCEL_RULES, ["group"]);
-  const { group, positions, dryRun = false, signal } = options;
-  const request = { groupId: group, topic, ...selectorOf(options, "exactly"), validateOnly: dryRun, pageToken: "" };
+  const { group, positions, dryRun = false, revokeLeases, signal } = options;
+  const selector = selectorOf(options, "exactly");
+  const request = { groupId: group, topic, ...selector, validateOnly: dryRun, revokeLeases, pageToken: "" };
   const total = { cancelled: 0, leased: 0, pendingCommit: 0, replayed: 0, archiving: 0 };
   if (positions?.length === 0) return { ...total, coversLeased: false };
   const retry = { signal, shouldRetry: isTransient };
@@ -165,6 +170,10 @@ export async function cancel({ transport }: Session, topic: string, options: Can
     if (!page.coversLeased) coversLeased = false;
     request.pageToken = page.nextPageToken;
   } while (request.pageToken);
+  if (revokeLeases && total.leased > 0) {
+    const message = `the node ignored revokeLeases (${total.leased} still leased): upgrade the cluster to feature level 17`;
+    throw createError("UNSUPPORTED_VERSION", message);
+  }
   return { ...total, coversLeased };
 }
 
@@ -176,7 +185,7 @@ export async function reschedule(
 ): Promise<Rescheduling> {
   check.name("topic", topic);
   check.options(options, RESCHEDULE_RULES, ["group"]);
-  const { group, positions, due, delayMs, dryRun = false, signal } = options;
+  const { group, positions, due, delayMs, dryRun = false, revokeLeases, signal } = options;
   if ((due === undefined) === (delayMs === undefined)) {
     throw invalid("invalid time: pass exactly one of due and delayMs");
   }
@@ -187,6 +196,7 @@ export async function reschedule(
     due: due && timestampFromDate(due),
     delay: delayMs === undefined ? undefined : durationFromMs(Math.ceil(delayMs)),
     validateOnly: dryRun,
+    revokeLeases,
     pageToken: "",
   };
   const total = { rescheduled: 0, leased: 0 };
