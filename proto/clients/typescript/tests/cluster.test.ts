@@ -266,6 +266,31 @@ describe("three nodes with TLS and tokens", { concurrency: 3, skip }, () => {
     await exited();
   });
 
+  test("a cancellation stops a running and a prefetched job while the event loop is blocked", async (t) => {
+    const group = "cancelled";
+    await client.createTopic(group, { partitions: 1 });
+    await client.producer().sendBatch(group, ["running", "prefetched"], { partition: 0 });
+    const { child, exited } = application(
+      t,
+      `
+      const handler = (job) => {
+        if (job.offset > 0n) console.error("started");
+        fs.writeSync(1, "blocking");
+        while (!job.cancelSignal.aborted) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+        job.cancelSignal.throwIfAborted();
+      };
+      await client.work("${group}", { group: "${group}", concurrency: 2, untilEmpty: true, handler });
+      await client.close();`,
+    );
+    await once(child.stdout, "data");
+    // The running job is last, because its end unblocks the event loop.
+    for (const offset of [1n, 0n]) await client.cancelJobs(group, { group, positions: [{ partition: 0, offset }] });
+    await exited();
+    const states = [];
+    for await (const { state } of client.listJobs(group, { group })) states.push(state);
+    assert.deepEqual(states, ["cancelled", "cancelled"]);
+  });
+
   test("a receiver keeps its jobs through a leader change", async () => {
     const group = "transfer";
     await client.createTopic(group, { partitions: 1 });

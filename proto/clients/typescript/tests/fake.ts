@@ -33,6 +33,8 @@ type Method<I, O> = DescMethod & { input: I; output: O };
 export interface Call<I extends DescMessage = DescMessage, O extends DescMessage = DescMessage> {
   request: MessageShape<I>;
   headers: Record<string, unknown>;
+  /** The same for all requests of a stream. */
+  stream: object;
   /** Also ends the call, unless it is a Receive stream. */
   reply(response: MessageInitShape<O>): void;
   fail(code?: grpc.status): void;
@@ -102,6 +104,7 @@ export class FakeNode {
       stream.on("data", (request: Call["request"]) => {
         const call: Call = {
           request,
+          stream,
           headers: stream.metadata.getMap(),
           reply: (response) => {
             stream.write(response);

@@ -78,7 +78,9 @@ test("a created job has the given fields", () => {
   const job = createJob("v", { key: "k", routingKey: "eu.de", attempt: 3, signal: losing.signal });
   assert.deepEqual([String(job.key), job.routingKey, job.attempt, job.leaseLost], ["k", "eu.de", 3, false]);
   losing.abort();
-  assert(job.signal.aborted && job.leaseLost);
+  assert(job.signal.aborted && job.leaseLost && !job.cancelSignal.aborted);
+  const cancelled = createJob("v", { cancelSignal: AbortSignal.abort() });
+  assert(cancelled.cancelSignal.aborted && !cancelled.signal.aborted && !cancelled.leaseLost);
 });
 
 test("the fixture explains a missing or wrong program", async () => {

@@ -158,6 +158,25 @@ describe("a node from the fixture", { concurrency: 3, skip }, () => {
     assert.match(JSON.stringify(await client.getJob(group, a, { group })), /"offset":"0","state":"cancelled"/);
   });
 
+  test("leases are revoked, and a late acknowledgement succeeds", async () => {
+    const group = "revoked";
+    await fill(group, ["cancel", "reschedule", "late"]);
+    const settings = { unique: "true", unlimited_attempts: "true", max_releases: "5", isolate_after: "3" };
+    assert.deepEqual((await client.configureQueueGroup(group, { group, settings })).settings, settings);
+    await using receiver = client.receiver(group, { group, leaseMs: 3_600_000 });
+    const [cancelled, rescheduled, late] = await receive(receiver, 3);
+    assert(cancelled && rescheduled && late);
+    const options = { group, revokeLeases: true };
+    await client.cancelJobs(group, { ...options, positions: [cancelled] });
+    await client.rescheduleJobs(group, { ...options, positions: [rescheduled], delayMs: 3_600_000 });
+    await late.extend({ leaseMs: 1000 });
+    while ((await client.getJob(group, late, { group })).state === "running") await setTimeout(50);
+    await late.ack();
+    const states = [];
+    for await (const { state } of client.listJobs(group, { group })) states.push(state);
+    assert.deepEqual(states, ["cancelled", "delayed", "finished"]);
+  });
+
   test("a receiver settles each job once, and releases the rest on close", async () => {
     const group = "batch";
     await fill(group, ["ack", "retry", "release", "extend", "expire"]);

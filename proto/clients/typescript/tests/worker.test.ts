@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { inspect } from "node:util";
 import { MessageChannel } from "node:worker_threads";
 import { Log } from "../src/codec/batch.js";
 import { Queue, type ReceiveRequest, SettleRequest_Outcome as Outcome } from "../src/generated/flotilla/v1/queue_pb.js";
@@ -83,10 +84,21 @@ test("worker", async (t) => {
   };
 
   await t.test("the way a handler ends selects the outcome", async () => {
+    const revoked = Proxy.revocable({}, {});
+    revoked.revoke();
+    const hostile = (name: string | symbol) => Object.defineProperty(new Error("a"), name, { get: throwing(1) });
     const endings = [
       [succeed, Outcome.ACK, ""],
       [() => Promise.reject(new TypeError("bug")), Outcome.RETRY, "TypeError: bug"],
       [throwing(undefined), Outcome.RETRY, "undefined"],
+      [throwing(null), Outcome.RETRY, "null"],
+      [throwing(Symbol("a")), Outcome.RETRY, "Symbol(a)"],
+      [throwing(Object.create(null)), Outcome.RETRY, "[Object: null prototype] {}"],
+      [() => ({ then: (_: unknown, reject: (value: number) => void) => reject(0) }), Outcome.RETRY, "0"],
+      [throwing(new Error("a", { cause: new RangeError("b") })), Outcome.RETRY, "Error: a, caused by RangeError: b"],
+      [throwing(hostile(inspect.custom)), Outcome.RETRY, "Error: a"],
+      [throwing(hostile("message")), Outcome.RETRY, "an unprintable value"],
+      [throwing(revoked.proxy), Outcome.RETRY, "an unprintable value"],
       [throwing(new Retry("busy", { delayMs: 2000 })), Outcome.RETRY, "busy", 2n],
       [throwing(new Reject("x".repeat(5000))), Outcome.REJECT, "x".repeat(1000)],
       [throwing(new Reject("\ud83d")), Outcome.REJECT, "\ufffd"],

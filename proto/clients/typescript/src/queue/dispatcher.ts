@@ -7,33 +7,33 @@ import { type Delivery, ReceiveRequest_Probe, SettleRequest_Outcome } from "../g
 import type { Routes } from "../net/routes.js";
 import { CLOSE_TIMEOUT_MS } from "../session.js";
 import { now } from "../waiting.js";
+import { Capacity } from "./credit.js";
 import { type Command, LEASE_MAX_MS, LeaseState, type Notice, type QueueSettings } from "./messages.js";
 import { type Settlement, timedOut } from "./settlement.js";
 import { type Lease, Stream, type StreamOwner } from "./stream.js";
 
-/** Records are requested this long before a handler is expected to be free. */
-const LOOKAHEAD_MS = 200;
 /** A prefetched record that has not started after this time is released to other workers. */
 const PREFETCH_WAIT_MAX_MS = 1000;
 const MAINTENANCE_INTERVAL_MS = 100;
 /** How long the application's thread has to report the timeout of a handler. */
 const TIMEOUT_GRACE_MS = 1000;
+const UNPROCESSED: Settlement = { outcome: SettleRequest_Outcome.RELEASE, unprocessed: true };
 
 export class Dispatcher implements StreamOwner {
   readonly memberId = randomUUID();
   groupState: StreamOwner["groupState"];
   probe = ReceiveRequest_Probe.UNSPECIFIED;
-  /** The number of jobs that the circuit breaker allows, unless it is closed. */
-  #limit: number | undefined;
+  readonly #capacity: Capacity;
   /** The streams of each topic, indexed by partition. */
   readonly #topics = new Map<string, Stream[]>();
   #streams: Stream[] = [];
   /** The leases that are prefetched or running, by number. */
   readonly #active = new Map<number, Lease>();
+  /** The numbers of the leases that a transaction has ended, but whose handlers are still running. */
+  readonly #finishing = new Set<number>();
   readonly #notices: Notice[] = [];
   #nextLease = 0;
-  /** The moving average of the handler's duration, or 0 if it is unknown. */
-  #averageMs = 0;
+  #sequence = 0n;
   /** From the release of a prefetched job until the application's thread responds to a ping. */
   #isStalled = false;
   #isStopping = false;
@@ -45,7 +45,14 @@ export class Dispatcher implements StreamOwner {
     readonly routes: Routes,
     readonly settings: QueueSettings,
     private readonly port: MessagePort,
-  ) {}
+  ) {
+    this.#capacity = new Capacity(settings.concurrency, settings.prefetch);
+  }
+
+  /** The number of running and waiting jobs. */
+  get #held(): number {
+    return this.#active.size + this.#finishing.size;
+  }
 
   start(): void {
     this.port.on("message", (command: Command) => this.#execute(command));
@@ -56,12 +63,17 @@ export class Dispatcher implements StreamOwner {
     this.#maintain();
   }
 
+  nextSequence(): bigint {
+    return ++this.#sequence;
+  }
+
   onDelivered(stream: Stream, deliveries: Delivery[]): void {
     const memory = LeaseState.allocate(deliveries.length);
     const receivedAt = now();
     const extendAt = receivedAt + Math.min(stream.groupLeaseMs, stream.leaseMs) / 3;
+    this.#capacity.onDelivered(this.#held, receivedAt);
     this.#notify({ kind: "delivered", firstLease: this.#nextLease, deliveries, memory });
-    for (const [index, { deliveryId, confirmStart }] of deliveries.entries()) {
+    for (const [index, { deliveryId, confirmStart, priority = 0 }] of deliveries.entries()) {
       const state = new LeaseState(memory, index);
       // Delivery.lease_expires is not used, because the node's clock can differ from this one.
       state.expireAt(receivedAt + stream.groupLeaseMs);
@@ -70,19 +82,25 @@ export class Dispatcher implements StreamOwner {
         deliveryId,
         stream,
         state,
+        priority,
         receivedAt,
         extendAt,
         isConfirmed: !confirmStart,
       };
       stream.held.add(lease);
       this.#active.set(lease.number, lease);
-      if (this.#isStopping || this.#limit === 0) this.#releaseIfWaiting(lease);
+      if (this.#isStopping || this.#capacity.slots === 0) this.#releaseIfWaiting(lease);
     }
   }
 
   onConfirmed(lease: Lease): void {
     lease.isConfirmed = true;
     this.#notify({ kind: "confirmed", lease: lease.number });
+  }
+
+  onCancelled(lease: Lease): void {
+    if (lease.settlement || !lease.state.cancel()) return;
+    if (!this.#releaseWithoutStall(lease)) this.#notify({ kind: "cancelled", lease: lease.number });
   }
 
   onLost(lease: Lease): void {
@@ -116,20 +134,20 @@ export class Dispatcher implements StreamOwner {
         if (lease) lease.timeoutAt = now() + (this.settings.handlerTimeoutMs ?? Infinity) + TIMEOUT_GRACE_MS;
         break;
       case "forget":
-        this.#active.delete(command.lease);
+        this.#deactivate(command);
         lease?.stream.held.delete(lease);
         break;
+      case "finish":
+        this.#finishing.delete(command.lease);
+        break;
       case "limit":
-        this.#limit = command.limit;
+        this.#capacity.breakerLimit = command.limit;
         this.probe = command.probe;
         if (command.limit === 0) this.#returnUnstarted();
         break;
       case "settle":
-        this.#active.delete(command.lease);
+        this.#deactivate(command);
         lease?.stream.settle(lease, command.settlement);
-        if (command.durationMs) {
-          this.#averageMs = (7 * (this.#averageMs || command.durationMs) + command.durationMs) / 8;
-        }
         break;
       case "stop":
         this.#isStopping = true;
@@ -137,8 +155,16 @@ export class Dispatcher implements StreamOwner {
         break;
       case "close":
         this.#closeBy = now() + CLOSE_TIMEOUT_MS;
+        // A job that arrived after the worker has ended would lose an attempt.
+        for (const stream of this.#streams) stream.returnDeliveriesInTransit();
     }
+    if ("durationMs" in command && command.durationMs) this.#capacity.onFinished(command.durationMs, now());
     this.onProgress();
+  }
+
+  #deactivate({ lease, isRunning }: Command & { kind: "forget" | "settle" }): void {
+    this.#active.delete(lease);
+    if (isRunning) this.#finishing.add(lease);
   }
 
   #returnUnstarted(): void {
@@ -148,9 +174,9 @@ export class Dispatcher implements StreamOwner {
 
   #flush(): void {
     this.#isFlushScheduled = false;
+    this.#adjustCredit();
     for (const stream of this.#streams) stream.flush();
-    this.#grantCredit();
-    const isDrained = (stream: Stream) => stream.held.size === 0 && !stream.isWithdrawing;
+    const isDrained = (stream: Stream) => stream.held.size === 0 && !stream.isReopening;
     const isDone = this.#closeBy !== undefined && (now() >= this.#closeBy || this.#streams.every(isDrained));
     if (isDone) for (const stream of this.#streams) stream.close();
     if (this.#notices.length > 0) this.port.postMessage(this.#notices.splice(0));
@@ -160,17 +186,29 @@ export class Dispatcher implements StreamOwner {
     }
   }
 
-  /** Every partition gets at least one record of credit, because any of them can be the one with records. */
-  #grantCredit(): void {
+  #adjustCredit(): void {
+    const time = now();
+    const isFull = this.#capacity.isFull(this.#held, time);
     // While the application's event loop is blocked, even its free handlers cannot start a job.
-    if (this.#isStopping || this.#isStalled) return;
-    const { concurrency, prefetch } = this.settings;
-    const ahead = this.#averageMs && Math.min(prefetch, Math.floor((LOOKAHEAD_MS / this.#averageMs) * concurrency));
-    const free = (this.#limit ?? concurrency + ahead) - this.#active.size;
-    if (free <= 0) return;
-    const streams = this.#streams.filter((stream) => stream.isOpen && !stream.isWithdrawing);
-    const share = Math.ceil(free / streams.length);
-    for (const stream of streams) if (2 * stream.credit <= share) stream.grant(share - stream.credit);
+    if (isFull || this.#isStopping || this.#isStalled) {
+      for (const { credit } of this.#streams) credit.withdraw(time);
+      if (isFull) this.#releaseSurplus();
+    } else {
+      const credits = this.#streams.filter((stream) => stream.acceptsCredit).map((stream) => stream.credit);
+      this.#capacity.grant(credits, this.#held, time);
+    }
+  }
+
+  /** Releases the waiting jobs for which there is no slot, beginning with the one that would start last. */
+  #releaseSurplus(): void {
+    const { slots } = this.#capacity;
+    if (this.#held <= slots) return;
+    const waiting = [...this.#active.values()].filter(({ state }) => !state.isClaimed());
+    waiting.sort((a, b) => a.priority - b.priority || b.number - a.number);
+    for (const lease of waiting.slice(0, this.#held - slots)) {
+      // An older leader would deliver the job again with the stream's remaining credit.
+      if (lease.stream.credit.isWithdrawable) this.#releaseWithoutStall(lease);
+    }
   }
 
   #maintain(): void {
@@ -190,7 +228,7 @@ export class Dispatcher implements StreamOwner {
       }
     }
     // The handlers have slowed down, and remaining credit would bring the same records back.
-    if (released.size > 0) this.#averageMs = 0;
+    if (released.size > 0) this.#capacity.forgetAverage();
     for (const stream of released) stream.withdrawCredit();
     for (const stream of this.#streams) stream.maintain();
     this.#followPartitions();
@@ -218,7 +256,15 @@ export class Dispatcher implements StreamOwner {
 
   #releaseIfWaiting(lease: Lease): boolean {
     if (!lease.state.claim()) return false;
-    this.#settleUnattended(lease, { outcome: SettleRequest_Outcome.RELEASE, unprocessed: true });
+    this.#settleUnattended(lease, UNPROCESSED);
+    return true;
+  }
+
+  /** Like `#releaseIfWaiting`, for causes that do not suggest a blocked event loop. */
+  #releaseWithoutStall(lease: Lease): boolean {
+    if (!lease.state.claim()) return false;
+    this.#active.delete(lease.number);
+    lease.stream.settle(lease, UNPROCESSED);
     return true;
   }
 

@@ -13,6 +13,7 @@ export const checkDelay = check.milliseconds(0, 7 * check.DAY_MS);
 export interface JobLease {
   readonly controller: { readonly signal: AbortSignal };
   isLost(): boolean;
+  cancelSignal(): AbortSignal;
   claim?(): Claim;
 }
 
@@ -37,6 +38,14 @@ export class Job extends ConsumedRecord {
   /** Aborted when the lease is lost, when the handler times out, or when a stopping worker no longer waits for the handler. */
   get signal(): AbortSignal {
     return this.#lease.controller.signal;
+  }
+
+  /**
+   * Aborted when the job is cancelled, so that the handler can stop early. The lease remains valid, and any outcome except
+   * an acknowledgement cancels the job. A receiver notices a cancellation only in `extend`.
+   */
+  get cancelSignal(): AbortSignal {
+    return this.#lease.cancelSignal();
   }
 
   /** @internal */

@@ -41,26 +41,31 @@ export type Command =
   | { kind: "confirm"; lease: number }
   /** Sent only if the handler has a timeout. */
   | { kind: "start"; lease: number }
-  /** A transaction has settled the lease. */
-  | { kind: "forget"; lease: number }
+  /** A transaction has settled the lease. If `isRunning`, the handler keeps its slot until `finish`. */
+  | { kind: "forget"; lease: number; isRunning: boolean }
+  /** The handler has ended, but a transaction settles its job. */
+  | { kind: "finish"; lease: number; durationMs?: number }
   /** The state of the circuit breaker. */
   | { kind: "limit"; limit: number | undefined; probe: ReceiveRequest_Probe }
-  | { kind: "settle"; lease: number; settlement: Settlement; durationMs?: number }
+  | { kind: "settle"; lease: number; settlement: Settlement; durationMs?: number; isRunning?: boolean }
   | { kind: "pong" }
   | { kind: "stop" }
   | { kind: "close" };
 
 export type Notice =
   | { kind: "delivered"; firstLease: number; deliveries: Delivery[]; memory: BigInt64Array }
-  | { kind: "confirmed" | "lost"; lease: number }
+  | { kind: "confirmed" | "lost" | "cancelled"; lease: number }
   | { kind: "ended"; lease: number; error?: ErrorData }
   | { kind: "ping" }
   | { kind: "failed"; error: ErrorData };
 
+/** The positions of a lease's fields in shared memory. */
+const [CLAIMED, EXPIRY, CANCELLED, FIELDS] = [0, 1, 2, 3];
+
 /** The part of a lease that is in shared memory, so that both threads can use it while the event loop is blocked. */
 export class LeaseState {
   static allocate(leases: number): BigInt64Array {
-    return new BigInt64Array(new SharedArrayBuffer(2 * leases * BigInt64Array.BYTES_PER_ELEMENT));
+    return new BigInt64Array(new SharedArrayBuffer(FIELDS * leases * BigInt64Array.BYTES_PER_ELEMENT));
   }
 
   constructor(
@@ -70,14 +75,27 @@ export class LeaseState {
 
   /** Succeeds once: either the worker starts the job, or the dispatcher releases it. */
   claim(): boolean {
-    return Atomics.exchange(this.memory, 2 * this.index, 1n) === 0n;
+    return Atomics.exchange(this.memory, FIELDS * this.index + CLAIMED, 1n) === 0n;
+  }
+
+  isClaimed(): boolean {
+    return Atomics.load(this.memory, FIELDS * this.index + CLAIMED) === 1n;
+  }
+
+  isCancelled(): boolean {
+    return Atomics.load(this.memory, FIELDS * this.index + CANCELLED) === 1n;
+  }
+
+  /** Returns false if the job was already cancelled. */
+  cancel(): boolean {
+    return Atomics.exchange(this.memory, FIELDS * this.index + CANCELLED, 1n) === 0n;
   }
 
   hasExpired(): boolean {
-    return now() >= Atomics.load(this.memory, 2 * this.index + 1);
+    return now() >= Atomics.load(this.memory, FIELDS * this.index + EXPIRY);
   }
 
   expireAt(time: number): void {
-    Atomics.store(this.memory, 2 * this.index + 1, BigInt(Math.floor(time)));
+    Atomics.store(this.memory, FIELDS * this.index + EXPIRY, BigInt(Math.floor(time)));
   }
 }

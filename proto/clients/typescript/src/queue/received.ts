@@ -5,6 +5,7 @@ import { amend, createError, describe, FencedError } from "../errors.js";
 import { type Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
 import type { Transport } from "../net/transport.js";
 import { now } from "../waiting.js";
+import { CancelSource } from "./cancellation.js";
 import { alreadySettled, checkDelay, Job, type JobLease, labelOf, Retry, settlementOf } from "./job.js";
 import { LEASE_MAX_MS } from "./messages.js";
 import type { Claim, Settlement } from "./settlement.js";
@@ -17,7 +18,8 @@ export const checkLease = check.milliseconds(1000, LEASE_MAX_MS);
 
 /**
  * A job from `Receiver.receive`. Its methods resolve when the cluster has accepted the outcome, and reject with
- * `FencedError` if the lease was lost. Calls in the same turn of the event loop share a request.
+ * `FencedError` if the lease was lost. From feature level 17, `ack` still succeeds until the job is delivered again or
+ * dead-lettered. Calls in the same turn of the event loop share a request.
  */
 export class ReceivedJob extends Job {
   readonly #lease: HeldLease;
@@ -50,7 +52,7 @@ export class ReceivedJob extends Job {
     await this.#lease.settle({ outcome: RELEASE, delayMs: options.delayMs });
   }
 
-  /** Restarts the lease, by default with its original duration. */
+  /** Restarts the lease, by default with its original duration. Aborts `cancelSignal` if the job has been cancelled. */
   async extend(options: { leaseMs?: number | undefined } = {}): Promise<void> {
     check.options(options, { leaseMs: checkLease });
     await this.#lease.extend(options.leaseMs);
@@ -71,6 +73,7 @@ export interface LeaseOwner {
 export class HeldLease implements JobLease {
   readonly controller = new AbortController();
   readonly job: ReceivedJob;
+  readonly #cancellation = new CancelSource();
   readonly #deliveryId: Uint8Array;
   #expiresAt = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -90,6 +93,10 @@ export class HeldLease implements JobLease {
 
   isLost(): boolean {
     return now() >= this.#expiresAt;
+  }
+
+  cancelSignal(): AbortSignal {
+    return this.#cancellation.signal;
   }
 
   /** The leader decides whether the lease is still valid, so this also sends the settlement of an expired one. */
@@ -148,7 +155,7 @@ export class HeldLease implements JobLease {
 
   async #send(settlement: Settlement): Promise<void> {
     try {
-      await this.owner.settler.settle(this.#deliveryId, settlement);
+      if (await this.owner.settler.settle(this.#deliveryId, settlement)) this.#cancellation.cancel();
     } catch (cause) {
       const error = amend(cause, { message: `job ${labelOf(this.job)}: ${describe(cause)}` });
       if (error instanceof FencedError) this.#lose(error);

@@ -6,7 +6,7 @@ import { SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
 
 /** With the longest reasons, a request has at most 3 MiB. */
 export const SETTLEMENTS_PER_REQUEST = 1000;
-const REASON_MAX = 1000;
+export const REASON_MAX = 1000;
 const { ACK, RETRY } = SettleRequest_Outcome;
 
 export interface Settlement {

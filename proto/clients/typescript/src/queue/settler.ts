@@ -11,7 +11,7 @@ import { interpret, type Settlement, SETTLEMENTS_PER_REQUEST, toWire } from "./s
 interface Entry {
   readonly deliveryId: Uint8Array;
   readonly settlement: Settlement;
-  readonly resolve: () => void;
+  readonly resolve: (isCancelled: boolean) => void;
   readonly reject: (error: FlotillaError) => void;
   /** Whether an earlier attempt may have taken effect. */
   isUncertain: boolean;
@@ -28,8 +28,9 @@ export class Settler {
     private readonly signal: AbortSignal,
   ) {}
 
-  settle(deliveryId: Uint8Array, settlement: Settlement): Promise<void> {
-    const { promise, resolve, reject } = deferred();
+  /** Resolves with whether the job has been cancelled, which only the result of an extension reports. */
+  settle(deliveryId: Uint8Array, settlement: Settlement): Promise<boolean> {
+    const { promise, resolve, reject } = deferred<boolean>();
     this.#queue.push({ deliveryId, settlement, resolve, reject, isUncertain: false });
     if (!this.#isRunning) void this.#run();
     return promise;
@@ -72,7 +73,7 @@ export class Settler {
     }
     let transient;
     for (const [index, entry] of sent.entries()) {
-      const wire = results[index]?.error;
+      const { error: wire, cancelRequested = false } = results[index] ?? {};
       const error = wire && fromWire(wire);
       if (error && shouldRetry(error)) {
         entry.isUncertain ||= error.outcomeUnknown;
@@ -82,7 +83,7 @@ export class Settler {
       entries.delete(entry);
       const failure = error && interpret(entry.settlement, entry.isUncertain, error);
       if (failure) entry.reject(failure);
-      else entry.resolve();
+      else entry.resolve(cancelRequested);
     }
     if (transient) throw transient;
   }

@@ -9,6 +9,7 @@ import { fromWire } from "../net/status.js";
 import type { Duplex } from "../net/transport.js";
 import { nameOf, type TopicPartition } from "../records.js";
 import { now } from "../waiting.js";
+import { Credit } from "./credit.js";
 import { DEFAULT_LEASE_MS, type LeaseState, noCanaryShare, type QueueSettings } from "./messages.js";
 import { interpret, type Settlement, SETTLEMENTS_PER_REQUEST, toWire } from "./settlement.js";
 
@@ -20,6 +21,7 @@ export interface Lease {
   readonly deliveryId: Uint8Array;
   readonly stream: Stream;
   readonly state: LeaseState;
+  readonly priority: number;
   readonly receivedAt: number;
   extendAt: number;
   isConfirmed: boolean;
@@ -41,8 +43,11 @@ export interface StreamOwner {
   readonly probe: pb.ReceiveRequest_Probe;
   /** The last state that any leader has reported. */
   groupState?: pb.ReceiveResponse_GroupState;
+  /** Returns the `sequence` of a new stream. */
+  nextSequence(): bigint;
   onDelivered(stream: Stream, deliveries: pb.Delivery[]): void;
   onConfirmed(lease: Lease): void;
+  onCancelled(lease: Lease): void;
   onLost(lease: Lease): void;
   onEnded(lease: Lease, error?: FlotillaError): void;
   onProgress(): void;
@@ -52,10 +57,10 @@ export class Stream {
   /** The leases from their delivery until the leader has responded to their settlement. */
   readonly held = new Set<Lease>();
   groupLeaseMs = DEFAULT_LEASE_MS;
-  /** The number of records that the leader may still deliver. */
-  credit = 0;
+  /** Replaced whenever the stream opens. `flush` sends its changes. */
+  credit = new Credit(false);
   isOpen = false;
-  isWithdrawing = false;
+  isReopening = false;
   readonly #closing = new AbortController();
   readonly #backoff: Backoff;
   /** The leases to settle, or to extend if they have no settlement. One request is in flight at a time. */
@@ -64,6 +69,7 @@ export class Stream {
   #deferred: Lease[] = [];
   #call: Duplex<typeof pb.ReceiveRequestSchema> | undefined;
   #sentAt = 0;
+  #sentLimit = 0;
   #topicId = "";
   /** The probe with which the stream was opened. */
   #probe = pb.ReceiveRequest_Probe.UNSPECIFIED;
@@ -80,6 +86,10 @@ export class Stream {
 
   get leaseMs(): number {
     return this.owner.settings.leaseMs ?? this.groupLeaseMs;
+  }
+
+  get acceptsCredit(): boolean {
+    return this.isOpen && !this.isReopening && this.#probe === this.owner.probe;
   }
 
   /** Follows the partition's leader until `close` or a permanent error. */
@@ -102,19 +112,20 @@ export class Stream {
 
   close(): void {
     this.#closing.abort();
-    this.isWithdrawing = false;
+    this.isReopening = false;
     this.#disconnect();
     this.#abandon("the worker stopped before the leader responded");
   }
 
-  grant(records: number): void {
-    this.credit += records;
-    this.#call?.write({ request: { case: "credit", value: { records: BigInt(records) } } });
+  /** An older leader keeps the credit until the stream is reopened. */
+  withdrawCredit(): void {
+    if (this.credit.isWithdrawable) this.credit.withdraw(now());
+    else this.returnDeliveriesInTransit();
   }
 
-  /** Reopens the stream, which also returns the deliveries that are still in transit. */
-  withdrawCredit(): void {
-    if (this.credit > 0) this.isWithdrawing = true;
+  /** Reopens the stream, so that the leader releases the jobs that have not arrived. */
+  returnDeliveriesInTransit(): void {
+    if (this.isOpen && this.credit.mayDeliver) this.isReopening = true;
   }
 
   extend(lease: Lease): void {
@@ -128,11 +139,35 @@ export class Stream {
     else this.#end(lease, createError("LEASE_EXPIRED", `the stream of ${nameOf(this.source)} has ended`));
   }
 
-  /** Sends the next request, if the stream is ready for it. */
+  /** Sends the next requests, if the stream is ready for them. */
   flush(): void {
-    if (this.isOpen && this.#probe !== this.owner.probe) this.isWithdrawing = true;
-    if (!this.isOpen || this.#inFlight.length > 0) return;
-    if (this.isWithdrawing) {
+    if (!this.isOpen) return;
+    if (this.#probe !== this.owner.probe) this.isReopening = true;
+    const { limit, isWithdrawable } = this.credit;
+    const added = limit - this.#sentLimit;
+    this.#sentLimit = limit;
+    // A lower limit must precede the settlements, or a released job would be delivered again.
+    if (added !== 0 && isWithdrawable) {
+      this.#call?.write({ request: { case: "creditLimit", value: { records: BigInt(limit) } } });
+    }
+    this.#sendSettlements();
+    if (added > 0 && !isWithdrawable) {
+      this.#call?.write({ request: { case: "credit", value: { records: BigInt(added) } } });
+    }
+  }
+
+  /** Called periodically. Retries failed settlements, and reopens a stream whose leader does not respond. */
+  maintain(): void {
+    for (const lease of this.#deferred.splice(0)) this.#outbox.add(lease);
+    if ((!this.isOpen || this.#inFlight.length > 0) && now() > this.#sentAt + ATTEMPT_TIMEOUT_MS) {
+      this.isReopening = false;
+      this.#call?.cancel();
+    }
+  }
+
+  #sendSettlements(): void {
+    if (this.#inFlight.length > 0) return;
+    if (this.isReopening) {
       this.isOpen = false;
       this.#call?.cancel();
       return;
@@ -150,15 +185,6 @@ export class Stream {
     this.#call?.write({ request: { case: "settle", value: { groupId: this.owner.settings.group, settlements } } });
   }
 
-  /** Called periodically. Retries failed settlements, and reopens a stream whose leader does not respond. */
-  maintain(): void {
-    for (const lease of this.#deferred.splice(0)) this.#outbox.add(lease);
-    if ((!this.isOpen || this.#inFlight.length > 0) && now() > this.#sentAt + ATTEMPT_TIMEOUT_MS) {
-      this.isWithdrawing = false;
-      this.#call?.cancel();
-    }
-  }
-
   async #exchange({ endpoint, topicId }: Leader, signal: AbortSignal): Promise<void> {
     if (this.#topicId !== topicId) this.#abandon("the topic was deleted and recreated");
     this.#topicId = topicId;
@@ -167,6 +193,7 @@ export class Stream {
     const open = {
       groupId: settings.group,
       memberId,
+      sequence: this.owner.nextSequence(),
       partitions: [this.source],
       held: Array.from(this.held, (lease) => lease.deliveryId),
       canary: settings.canary,
@@ -174,6 +201,8 @@ export class Stream {
       tenantBreaker: settings.tenantBreaker,
       confirmsStart: true,
       reportGroup: true,
+      reportCancelled: true,
+      creditLimits: true,
       // A running worker follows changes of the filter, and does not replace a deleted group's settings with defaults.
       filter: settings.filter && !known ? { expression: settings.filter } : undefined,
       requireGroup:
@@ -189,9 +218,9 @@ export class Stream {
       );
       this.#call.write({ request: { case: "open", value: open } });
       await this.#call.ended;
-      if (!this.isWithdrawing) throw unavailable(`the leader at ${endpoint} did not respond`);
+      if (!this.isReopening) throw unavailable(`the leader at ${endpoint} did not respond`);
     } catch (error) {
-      this.isWithdrawing = false;
+      this.isReopening = false;
       throw error;
     } finally {
       this.#disconnect();
@@ -202,21 +231,30 @@ export class Stream {
     if (response.case === "group") {
       this.#updateGroup(response.value);
     } else if (response.case === "deliveries") {
-      this.credit = Math.max(0, this.credit - response.value.deliveries.length);
+      this.credit.onDelivered(response.value.deliveries.length);
       this.owner.onDelivered(this, response.value.deliveries);
+    } else if (response.case === "empty") {
+      this.credit.onEmpty();
     } else if (response.case === "settled") {
       const { results } = response.value;
       if (results.length !== this.#inFlight.length) throw unavailable("the results do not match the settlements");
       for (const [index, [lease, settlement]] of this.#inFlight.splice(0).entries()) {
-        const error = results[index]?.error;
+        const { error, cancelRequested } = results[index] ?? {};
+        if (cancelRequested) this.owner.onCancelled(lease);
         this.#applyResult(lease, settlement, error && fromWire(error));
       }
     } else if (response.case === "leaseLost") {
-      const lost = new Set(response.value.deliveryIds.map((id) => id.join()));
-      for (const lease of this.held) if (lost.has(lease.deliveryId.join())) this.owner.onLost(lease);
+      for (const lease of this.#find(response.value.deliveryIds)) this.owner.onLost(lease);
+    } else if (response.case === "cancelled") {
+      for (const lease of this.#find(response.value.deliveryIds)) this.owner.onCancelled(lease);
     }
     this.#backoff.reset();
     this.owner.onProgress();
+  }
+
+  #find(deliveryIds: Uint8Array[]): Lease[] {
+    const wanted = new Set(deliveryIds.map((id) => id.join()));
+    return [...this.held].filter((lease) => wanted.has(lease.deliveryId.join()));
   }
 
   #updateGroup(state: pb.ReceiveResponse_GroupState): void {
@@ -237,7 +275,10 @@ export class Stream {
     this.owner.groupState = state;
     const duration = state.customPolicy?.leaseDuration;
     this.groupLeaseMs = duration ? durationMs(duration) : DEFAULT_LEASE_MS;
-    if (!this.isOpen) this.isWithdrawing = false;
+    if (this.isOpen) return;
+    this.credit = new Credit(state.creditLimits);
+    this.#sentLimit = 0;
+    this.isReopening = false;
     this.isOpen = true;
   }
 
@@ -270,7 +311,6 @@ export class Stream {
   #disconnect(): void {
     this.#call = undefined;
     this.isOpen = false;
-    this.credit = 0;
     for (const [lease, sent] of this.#inFlight.splice(0)) this.#defer(lease, sent, true);
   }
 

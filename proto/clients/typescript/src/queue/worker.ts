@@ -1,16 +1,18 @@
 // Runs handlers and shuts them down, on the application's thread.
 
-import { inspect, types } from "node:util";
+import { types } from "node:util";
 import type { MessagePort } from "node:worker_threads";
 import * as check from "../check.js";
-import { closed, createError, describe, type FlotillaError, fromData } from "../errors.js";
+import { closed, createError, type FlotillaError, fromData } from "../errors.js";
 import { SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
 import type { CallOptions, WorkerOptions } from "../options.js";
 import type { Session } from "../session.js";
 import { checkUsage } from "../topics.js";
 import { Condition, now, onAbort, sleep, TIME_SLICE_MS } from "../waiting.js";
 import { Breaker, checkBreaker } from "./breaker.js";
+import { CancelSource, isCancellation } from "./cancellation.js";
 import { waitUntilEmpty } from "./emptiness.js";
+import { detailsOf, reasonOf } from "./failure.js";
 import { callHandler, HandlerTimeout } from "./handler.js";
 import { alreadySettled, isOutcome, Job, labelOf, settlementOf } from "./job.js";
 import { type Command, LEASE_MAX_MS, LeaseState, type Notice, type QueueSettings } from "./messages.js";
@@ -51,6 +53,7 @@ interface Task {
   readonly tenant: bigint | undefined;
   readonly state: LeaseState;
   readonly controller: AbortController;
+  readonly cancellation: CancelSource;
   isConfirmed: boolean;
   hasStarted?: boolean;
   /** Whether a transaction settles the job. */
@@ -169,6 +172,9 @@ export class Worker {
         case "confirmed":
           if (task) task.isConfirmed = true;
           break;
+        case "cancelled":
+          task?.cancellation.cancel();
+          break;
         case "lost":
           // An extension also fails if the transaction's settlement has arrived first.
           if (!task || task.isClaimed) break;
@@ -193,14 +199,21 @@ export class Worker {
     for (const [index, delivery] of deliveries.entries()) {
       const state = new LeaseState(memory, index);
       const controller = new AbortController();
+      const cancellation = new CancelSource();
       const job = new Job(delivery, this.#settings.group, {
         controller,
         isLost: () => !task.isClaimed && state.hasExpired(),
+        cancelSignal: () => {
+          // A handler that blocks the event loop also blocks the notice.
+          if (state.isCancelled()) cancellation.cancel();
+          return cancellation.signal;
+        },
         claim: () => this.#claim(task, delivery.deliveryId),
       });
       const { priority = 0, tenant } = delivery;
       const isConfirmed = !delivery.confirmStart;
-      const task: Task = { lease: firstLease + index, job, priority, tenant, state, controller, isConfirmed };
+      const lease = firstLease + index;
+      const task: Task = { lease, job, priority, tenant, state, controller, cancellation, isConfirmed };
       this.#tasks.set(task.lease, task);
       this.#waiting.add(task);
     }
@@ -231,42 +244,54 @@ export class Worker {
 
   async #process(task: Task): Promise<void> {
     this.#running.add(task);
+    const mustNotStart = () => task.job.leaseLost || task.state.isCancelled();
     if (!task.isConfirmed) {
       this.#post({ kind: "confirm", lease: task.lease });
-      await this.#changed.until(() => task.isConfirmed || task.job.leaseLost || this.#stopping.signal.aborted);
+      await this.#changed.until(() => task.isConfirmed || mustNotStart() || this.#stopping.signal.aborted);
     }
-    if (!task.isConfirmed || task.job.leaseLost) {
+    if (!task.isConfirmed || mustNotStart()) {
       this.#finish(task, { outcome: RELEASE, unprocessed: true });
     } else {
       const startedAt = now();
       task.hasStarted = true;
       const settlement = await this.#handle(task);
+      // The failure of a cancelled job is no evidence of an outage.
+      const isEvidence = settlement.outcome === ACK || !task.state.isCancelled();
       // This comes first, so that the settlement does not free credit for a breaker that has opened.
-      this.#observe(task, settlement);
+      if (isEvidence) this.#observe(task, settlement);
       this.#finish(task, settlement, now() - startedAt);
-      this.#observeTenant(task, settlement);
+      if (isEvidence) this.#observeTenant(task, settlement);
     }
     queueMicrotask(() => this.#startHandlers());
   }
 
-  async #handle({ job, lease, state, controller }: Task): Promise<Settlement> {
+  async #handle(task: Task): Promise<Settlement> {
     try {
-      if (this.#settings.handlerTimeoutMs) this.#post({ kind: "start", lease });
-      await callHandler(this.session, job, this.#options);
+      if (this.#settings.handlerTimeoutMs) this.#post({ kind: "start", lease: task.lease });
+      await callHandler(this.session, task.job, this.#options);
       return { outcome: ACK };
     } catch (error) {
+      return this.#settlementAfter(task, error);
+    }
+  }
+
+  #settlementAfter({ job, state, controller }: Task, error: unknown): Settlement {
+    const attempt = `${labelOf(job)} in attempt ${job.attempt}`;
+    try {
       if (isOutcome(error)) return settlementOf(error);
       if (this.#abandoning.signal.aborted) return { outcome: RELEASE };
-      const attempt = `${labelOf(job)} in attempt ${job.attempt}`;
       if (error instanceof HandlerTimeout) {
         state.expireAt(0);
         controller.abort(error);
         this.session.warn(`${error.message} for ${attempt}`);
         return timedOut(error.timeoutMs);
       }
-      this.session.warn(`the handler failed for ${attempt}: ${inspect(error)}`);
-      return { outcome: RETRY, reason: error instanceof Error ? `${error.name}: ${describe(error)}` : describe(error) };
+      if (state.isCancelled() && isCancellation(error)) return { outcome: RETRY, reason: reasonOf(error) };
+    } catch {
+      // Even `instanceof` throws for some values, such as a revoked proxy.
     }
+    this.session.warn(`the handler failed for ${attempt}: ${detailsOf(error)}`);
+    return { outcome: RETRY, reason: reasonOf(error) };
   }
 
   /** Passes a handler's result to the circuit breaker. A rejection or release is no evidence about the next job. */
@@ -321,17 +346,19 @@ export class Worker {
       deliveryId,
       accept: () => {
         this.#tasks.delete(task.lease);
-        this.#post({ kind: "forget", lease: task.lease });
+        this.#post({ kind: "forget", lease: task.lease, isRunning: this.#running.has(task) });
         this.#changed.notify();
       },
-      withdraw: (settlement) => this.#post({ kind: "settle", lease: task.lease, settlement }),
+      withdraw: (settlement) =>
+        this.#post({ kind: "settle", lease: task.lease, settlement, isRunning: this.#running.has(task) }),
       finish: (error) => void this.#report(task, error),
     };
   }
 
   #finish(task: Task, settlement: Settlement, durationMs?: number): void {
-    if (this.#running.delete(task) && !task.isClaimed) {
-      this.#post({ kind: "settle", lease: task.lease, settlement, durationMs });
+    if (this.#running.delete(task)) {
+      const { lease, isClaimed } = task;
+      this.#post(isClaimed ? { kind: "finish", lease, durationMs } : { kind: "settle", lease, settlement, durationMs });
     }
     this.#changed.notify();
   }

@@ -20,6 +20,8 @@ export interface JobFields extends Omit<RecordOptions, "delayMs" | "ttlMs"> {
   schemaId?: number | undefined;
   /** Becomes `job.signal`. Aborting it also sets `job.leaseLost`. */
   signal?: AbortSignal | undefined;
+  /** Becomes `job.cancelSignal`. */
+  cancelSignal?: AbortSignal | undefined;
 }
 
 const { key, headers, messageId, routingKey, timestampMs } = RECORD_RULES;
@@ -31,12 +33,14 @@ const RULES: check.Rules<JobFields> = {
   attempt: check.integer(1, 1000),
   schemaId: check.integer(1, 2 ** 31 - 1),
   signal: check.signal,
+  cancelSignal: check.signal,
 };
 
 /** Creates a job that you can pass to a handler without a cluster. */
 export function createJob(value: Data | null, fields: JobFields = {}): Job {
   check.options(fields, RULES);
   const { topic = "test", partition, offset, attempt = 1, schemaId, signal = new AbortController().signal } = fields;
+  const { cancelSignal = new AbortController().signal } = fields;
   const { wire: record, timestampMs } = prepare(value, fields);
   const delivery = create(DeliverySchema, {
     topic,
@@ -47,5 +51,9 @@ export function createJob(value: Data | null, fields: JobFields = {}): Job {
     timestampMs: BigInt(timestampMs),
     deliveryCount: attempt,
   });
-  return new Job(delivery, "test", { controller: { signal }, isLost: () => signal.aborted });
+  return new Job(delivery, "test", {
+    controller: { signal },
+    isLost: () => signal.aborted,
+    cancelSignal: () => cancelSignal,
+  });
 }
