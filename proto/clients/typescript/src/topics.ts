@@ -27,6 +27,8 @@ const CLEANUPS: Record<Topic["cleanup"], TopicConfig_Cleanup> = {
   compact: TopicConfig_Cleanup.COMPACT,
   "compact+delete": TopicConfig_Cleanup.COMPACT_DELETE,
 };
+const DEFAULT_RETENTION_MS = 7 * check.DAY_MS;
+const DEFAULT_MAX_BATCH_BYTES = 1 << 20;
 const USAGE_TIMEOUT_MS = 2000;
 const CLEANUP_NAMES = Object.keys(CLEANUPS) as Topic["cleanup"][];
 
@@ -73,10 +75,21 @@ export async function create(session: Session, topic: string, options: CreateTop
     return fromWire(created);
   } catch (error) {
     if (!(existOk && error instanceof AlreadyExistsError)) throw error;
-    const existing = await describe(session, topic, { signal });
-    warnOfDifferences(session, existing, options);
-    return existing;
+    const existing = await get(session, topic, { signal });
+    warnOfDifferences(session, withDefaults(existing), options);
+    return fromWire(existing);
   }
+}
+
+/** Nodes omit the settings that have their defaults. */
+function withDefaults(wire: WireTopic): Topic {
+  const topic = fromWire(wire);
+  const hasDefaultRetention = !wire.config?.retention && topic.cleanup !== "compact";
+  return {
+    ...topic,
+    retentionMs: hasDefaultRetention ? DEFAULT_RETENTION_MS : topic.retentionMs,
+    maxBatchBytes: topic.maxBatchBytes || DEFAULT_MAX_BATCH_BYTES,
+  };
 }
 
 function warnOfDifferences({ warn }: Session, existing: Topic, options: TopicOptions): void {
@@ -93,10 +106,14 @@ function warnOfDifferences({ warn }: Session, existing: Topic, options: TopicOpt
 }
 
 /** @internal */
-export async function describe({ transport }: Session, topic: string, options: CallOptions): Promise<Topic> {
+export async function describe(session: Session, topic: string, options: CallOptions): Promise<Topic> {
   check.name("topic", topic);
   check.options(options, { signal: check.signal });
-  return fromWire(await transport.callAny(`describe topic ${topic}`, Admin.method.getTopic, { topic }, options));
+  return fromWire(await get(session, topic, options));
+}
+
+function get({ transport }: Session, topic: string, options: CallOptions): Promise<WireTopic> {
+  return transport.callAny(`describe topic ${topic}`, Admin.method.getTopic, { topic }, options);
 }
 
 /** @internal */

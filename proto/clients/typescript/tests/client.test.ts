@@ -181,8 +181,12 @@ test("creating an existing topic logs the requested settings that differ", async
   const same = { existOk: true, retentionMs: 1999.5, retentionBytes: null, labels: { b: "2", a: "1" } };
   await client.createTopic("t", same);
   await client.createTopic("t", { ...same, partitions: 3, dedupWindowMs: 1000 });
+  node.on(Admin.method.getTopic, (call) => call.reply({ topic: "defaults" }));
+  await client.createTopic("defaults", { existOk: true, retentionMs: 604_800_000, maxBatchBytes: 1 << 20 });
+  await client.createTopic("defaults", { existOk: true, retentionMs: null });
   assert.deepEqual(warnings, [
     "flotilla: topic t already exists and was not changed: partitions is 1 instead of 3, dedupWindowMs is null instead of 1000",
+    "flotilla: topic defaults already exists and was not changed: retentionMs is 604800000 instead of null",
   ]);
 });
 
