@@ -1,0 +1,86 @@
+"""The outbox and compensation examples against a real node. The soak also runs the outbox under faults."""
+
+import json
+import os
+import re
+from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+from programs import EXAMPLES, Program, python_example, until
+
+import flotilla_client as fc
+from flotilla_client.testing import DevServer
+
+pytestmark = pytest.mark.skipif("FLOTILLA_BIN" not in os.environ, reason="requires the programs in $FLOTILLA_BIN/plain")
+
+TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[DevServer]:
+    with DevServer(Path(os.environ["FLOTILLA_BIN"]) / "plain/flotilla-server") as server:
+        yield server
+
+
+@pytest.fixture
+def client(server: DevServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[fc.Client]:
+    monkeypatch.setenv("FLOTILLA_ENDPOINTS", server.endpoint)
+    with fc.connect() as client:
+        yield client
+
+
+def test_one_relay_at_a_time_sends_the_outbox(client: fc.Client, tmp_path: Path) -> None:
+    page = (EXAMPLES.parents[3] / "docs/using/producing.md").read_text()
+    (excerpt,) = re.findall(r"```python\n(def place_order.*?)```", page, re.DOTALL)
+    assert excerpt in (EXAMPLES / "outbox.py").read_text()
+
+    def start(name: str, role: str, argument: str) -> Program:
+        return Program(python_example("outbox.py", role, tmp_path / "shop.db", argument), tmp_path / name, os.environ)
+
+    def order(path: str) -> int:
+        with closing(HTTPConnection("127.0.0.1", port)) as connection:
+            connection.request("POST", path, headers={"Traceparent": TRACEPARENT})
+            return connection.getresponse().status
+
+    def events() -> list[fc.Record]:
+        with client.reader("events", until_end=True) as reader:
+            return list(reader)
+
+    client.create_topic("no-window")
+    with start("service", "serve", "0") as service:
+        port = int(service.expect(r"listening on 127.0.0.1:(\d+)\n")[1])
+        assert (order("/ada/book"), order("/ada")) == (201, 400)
+        with start("refused", "relay", "no-window") as refused:
+            assert refused.exit_code() == 1 and "needs a dedup_window" in refused.output
+        with start("first", "relay", "events") as first:
+            until("the first event", lambda: "events" in (topic.name for topic in client.list_topics()) and events())
+            with start("standby", "relay", "events") as standby:
+                standby.expect("waiting for the lock")
+                assert order("/ada/pen") == 201
+                until("the second event", lambda: len(events()) >= 2)
+                assert "holding the lock" not in standby.output
+                first.kill()
+                assert order("/ada/ink") == 201
+                until("an event from the standby", lambda: len(events()) >= 3)
+    assert [json.loads(event.value or b"")["item"] for event in events()] == ["book", "pen", "ink"]
+    assert {event.header("traceparent") for event in events()} == {TRACEPARENT.encode()}
+
+
+def test_a_refunded_order_is_not_replayed(client: fc.Client, tmp_path: Path) -> None:
+    topic, group = "orders", "shipping"
+    client.create_topic(topic, partitions=1)
+    with Program(python_example("compensate.py", topic, group), tmp_path / "compensate", os.environ) as program:
+        program.expect("waiting for dead letters")
+        producer, receiver = client.producer(), client.receiver(topic, group=group)
+        for value in ("not JSON", '{"id": 1, "amount": 30}', '{"id": 2, "amount": 45}'):
+            producer.send(topic, value)
+            receiver.reject(until(f"the job {value}", lambda: receiver.receive(1)), "out of stock")
+        program.expect("for order 2")
+        until("the purge of both refunded orders", lambda: len(client.list_dead_letters(topic, group=group)) == 1)
+        assert re.findall("refunded .*", program.output) == ["refunded 30 for order 1", "refunded 45 for order 2"]
+        assert "cannot refund dead letter 0" in program.output
+    assert client.replay_dead_letters(topic, group=group) == 1
+    assert [job.value for job in until("the replayed job", lambda: receiver.receive(1))] == [b"not JSON"]
