@@ -32,7 +32,7 @@ def kill_node(nodes: Nodes, node: str) -> Iterator[None]:
     try:
         with ExitStack() as followers:
             for other in set(NODES) - {node}:
-                followers.enter_context(paused(_pid(nodes, other)))
+                followers.enter_context(paused(pid_of(nodes, other)))
             time.sleep(STALL_SECONDS)
             nodes.control("kill", node)
         yield
@@ -43,7 +43,7 @@ def kill_node(nodes: Nodes, node: str) -> Iterator[None]:
 def kill_all_nodes(nodes: Nodes) -> None:
     """Kills the nodes at the same time, with unread requests in their sockets."""
     for node in NODES:
-        os.kill(_pid(nodes, node), signal.SIGSTOP)
+        os.kill(pid_of(nodes, node), signal.SIGSTOP)
     time.sleep(STALL_SECONDS)
     for node in NODES:
         nodes.control("kill", node)
@@ -52,7 +52,7 @@ def kill_all_nodes(nodes: Nodes) -> None:
 @contextmanager
 def pause_node(nodes: Nodes, node: str) -> Iterator[None]:
     """The block runs when the node has resumed, and handles the requests that it received as a leader."""
-    with paused(_pid(nodes, node)):
+    with paused(pid_of(nodes, node)):
         time.sleep(PAUSE_SECONDS)
     yield
     nodes.start()
@@ -60,7 +60,7 @@ def pause_node(nodes: Nodes, node: str) -> Iterator[None]:
 
 def stop_node(nodes: Nodes, node: str) -> None:
     """Stops the node gracefully, and waits until it has exited."""
-    pid = _pid(nodes, node)
+    pid = pid_of(nodes, node)
     os.kill(pid, signal.SIGTERM)
     while is_running(pid):
         time.sleep(0.05)
@@ -81,5 +81,5 @@ def disrupt_nodes(group: Group, *selectors: Callable[[], str]) -> None:
                 group.progress()
 
 
-def _pid(nodes: Nodes, node: str) -> int:
+def pid_of(nodes: Nodes, node: str) -> int:
     return int((nodes.directory / f"state/node-{node}/pid").read_text().split()[0])
