@@ -38,7 +38,7 @@ class Program:
 
     @property
     def output(self) -> str:
-        return self._log.read_text()
+        return self._log.read_text(errors="replace")
 
     def expect(self, pattern: str) -> re.Match[str]:
         def find() -> re.Match[str] | None:
