@@ -90,8 +90,8 @@ export type HeartbeatRequest = Message<"flotilla.v1.HeartbeatRequest"> & {
 
   /**
    * Sequence number that increases with each heartbeat of a member. A heartbeat that arrives after
-   * a later one receives no updates, because the client is no longer waiting for its response. 0
-   * disables this check.
+   * a later one receives no updates, because the client is no longer waiting for its response. Such a
+   * join fails with a retriable error until the member is silent. 0 disables these checks.
    *
    * @generated from field: int64 heartbeat_number = 10;
    */

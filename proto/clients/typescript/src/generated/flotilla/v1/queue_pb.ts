@@ -228,9 +228,10 @@ export const ReceiveRequestSchema: GenMessage<ReceiveRequest> = /*@__PURE__*/
   messageDesc(file_flotilla_v1_queue, 2);
 
 /**
- * Replaces the stream's credit, so that a worker can also withdraw it. Deliveries that are in
- * transit still arrive. If the limit leaves any credit, the leader responds with `deliveries` or
- * with `empty`.
+ * Replaces the stream's credit, so that a worker can also withdraw it. If it gives credit to a
+ * stream that had none, the leader responds with `deliveries` or with `empty`. Deliveries that are
+ * in transit still arrive. Before closing the stream, a worker can wait for them by sending an
+ * empty `settle` and reading up to its response.
  *
  * @generated from message flotilla.v1.ReceiveRequest.CreditLimit
  */
