@@ -35,7 +35,7 @@ Handler = Callable[[bytes], None]
 
 
 @functools.cache
-def _library() -> Any:
+def load_library() -> Any:
     sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "proto/clients/python/src"))
     logging.getLogger("flotilla_client").setLevel(logging.CRITICAL)
     try:
@@ -48,7 +48,7 @@ def _library() -> Any:
 
 @contextmanager
 def _library_worker(client: Client, group: str, handle: Handler) -> Iterator[None]:
-    with _library().connect(client.cluster.addresses) as connection, ThreadPoolExecutor(1) as pool:
+    with load_library().connect(client.cluster.addresses) as connection, ThreadPoolExecutor(1) as pool:
         worker = connection.worker(client.topic, group=group, handler=lambda job: handle(job.value))
         running = pool.submit(worker.run)
         try:
@@ -132,7 +132,7 @@ def _time_deliveries(options: Options, workload: Workload, cluster: Cluster) -> 
         if value == FAILING:
             raise ConnectionError("the tenant's endpoint is down")
 
-    with workload.workers(client, group, handle), _library().connect(cluster.addresses) as connection:
+    with workload.workers(client, group, handle), load_library().connect(cluster.addresses) as connection:
         producer = connection.producer()
         send = functools.partial(producer.send, client.topic)
         send(FIRST, key="measured")
@@ -210,7 +210,7 @@ def _overtaking(options: Options, cluster: Cluster) -> Figures:
         "queue", "create", topic, "-g", "workers", "--priority-by", "header:priority", "--fair-by", "header:tenant"
     )
     cluster.bench("produce", topic, "--records", options.size(1_000_000, quick=10_000), "--size", 100, "--duration", "4m")
-    with _library().connect(cluster.addresses) as connection:
+    with load_library().connect(cluster.addresses) as connection:
         producer, receiver = connection.producer(), connection.receiver(topic, group="workers")
 
         def overtake(**headers: str) -> float:

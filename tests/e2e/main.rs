@@ -68,6 +68,7 @@ mod queue_jobs;
 mod queue_killed;
 mod queue_poison;
 mod queue_retention;
+mod queue_workers;
 mod racks;
 mod record_fields;
 mod recovery;

@@ -297,7 +297,14 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
     let admin = session.client().await?.admin();
     let made = match admin.create_topic_with(&new, &arguments.settings.config(), arguments.dry_run).await {
         Err(error) if arguments.if_not_exists && Failed::from(error.clone()).code() == 5 => {
-            admin.describe_topic(&new.topic).await?
+            let existing = admin.describe_topic(&new.topic).await?;
+            for flag in arguments.settings.flags_unlike(&existing.settings) {
+                warnings::warn(&format!(
+                    "--{flag} has no effect: topic {} already exists with another value",
+                    new.topic
+                ));
+            }
+            existing
         }
         made => made?,
     };

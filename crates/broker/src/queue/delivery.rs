@@ -118,8 +118,18 @@ impl QueueManager {
 
     /// Whether a worker would get a record now.
     pub(super) async fn has_records(&self, queue: &Arc<QueuePartition>, side: Side) -> Result<bool, Error> {
+        self.has_ready(queue, side, || queue.admit_poll(side)).await
+    }
+
+    /// Like `has_records`, if `is_admitted` replaces the check of the pause and the rate limit.
+    async fn has_ready(
+        &self,
+        queue: &Arc<QueuePartition>,
+        side: Side,
+        is_admitted: impl FnOnce() -> bool + Send,
+    ) -> Result<bool, Error> {
         let check = async {
-            if !queue.admit_poll(side) || queue.is_restoring() {
+            if !is_admitted() || queue.is_restoring() {
                 return Ok(false);
             }
             let version = queue.prepare_delivery((side, 1)).await?;

@@ -201,6 +201,8 @@ pub(super) struct Table {
     in_order: Option<[Vec<Offset>; 2]>,
     /// While they are, the offset from which parked jobs are taken.
     in_order_from: Option<Offset>,
+    /// The number of records that `pick` has leased.
+    pub deliveries: u64,
     /// Whether the previous request ended before it had taken the parked jobs that it needed.
     pub is_refilling: bool,
 }
@@ -243,6 +245,7 @@ impl Table {
             tenant_leases: BTreeMap::new(),
             in_order: None,
             in_order_from: None,
+            deliveries: 0,
             is_refilling: false,
         }
     }

@@ -25,6 +25,13 @@ impl Settings {
         selected.map(|(setting, _)| setting.flag()).collect()
     }
 
+    /// Returns the flags of those settings that have another value in `actual`.
+    pub(super) fn flags_unlike(&self, actual: &TopicSettings) -> Vec<String> {
+        let (requested, actual) = (self.config().with_defaults(), actual.with_defaults());
+        let differing = self.0.iter().filter(|(setting, _)| requested.get(setting) != actual.get(setting));
+        differing.map(|(setting, _)| setting.flag()).collect()
+    }
+
     /// Returns the update mask that selects these settings.
     pub(super) fn mask(&self) -> Vec<String> {
         self.0.iter().map(|(setting, _)| setting.path.to_owned()).collect()

@@ -45,7 +45,7 @@ pub struct Lease {
     pub duration_ms: u64,
     /// The worker has yet to confirm that it starts the job.
     pub is_unconfirmed: bool,
-    /// The sequence of the worker's stream that received the job, or 0. Streams with a lower one are refused.
+    /// The sequence of the worker's latest stream that has the job, or 0. Streams with a lower one are refused.
     pub sequence: u64,
 }
 

@@ -407,7 +407,11 @@ impl Samples {
         let find = queue::delivery::cancelled::FindCancelled { group: group(), shard, offsets: of([3, 4]) };
         self.add("Queue.FindCancelled", find, [4]);
         let tenants = json!({"group": "g", "shards": [shard], "side": "Stable", "holder": 7});
-        self.add("Queue.Tenants", of::<queue::delivery::fairness::GetTenants>(tenants), json!([[4, [1, 2]]]));
+        self.add(
+            "Queue.Tenants",
+            of::<queue::delivery::fairness::GetTenants>(tenants),
+            json!([[4, [1, 2], 9]]),
+        );
         self.add("Queue.Used", list::GetUsed { groups: of(["g"]) }, ["g"]);
         let find = queue::manager::message_ids::FindMessageIds { shard, ids: of(["a", "b"]) };
         self.add("Queue.FindMessageIds", find, [Some(7), None]);

@@ -1,6 +1,6 @@
 //! Order by key holds within a partition, and adding partitions moves keys. It is therefore refused while a group that
-//! orders by key has unsettled records or dead letters in the topic: their successors would overtake them, or run beside a
-//! replayed one.
+//! orders by key has unsettled records in the topic: their successors would overtake them. Dead letters can stay, because
+//! their replay follows the key.
 //!
 //! Below feature level 17, it is also refused while the topic compares message IDs: see [`dedup`].
 
@@ -11,10 +11,10 @@ use crate::forward::{Component, Wire, declare_request};
 use crate::groups::ListGroups;
 use crate::produce::dedup;
 use crate::queue::types::names::letters_group;
-use crate::queue::{Error, ListLetters, QueueManager, admin::stats};
+use crate::queue::{Error, QueueManager, admin::stats};
 use flotilla_types::ShardId;
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, GroupId, NodeId, Offset, TopicName, record};
+use flotilla_types::{FeatureLevel, GroupId, NodeId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -55,9 +55,10 @@ impl QueueManager {
         match self.ordered_backlog(topic).await {
             Ok(None) if self.has_level(FeatureLevel::V0_4) => Ok(()),
             Ok(None) => self.check_message_ids(topic, before, after).await,
-            Ok(Some((group, backlog))) => {
+            Ok(Some((group, records))) => {
                 let expected = format!(
-                    "expected {before} while queue group {group} orders by key and has {backlog}, or set its order to none"
+                    "expected {before} while queue group {group} orders by key and has {records} unsettled records; \
+                     stop the producers until its workers have settled them, or set its order to none"
                 );
                 Err(admin::Error::invalid("partition_count", after, expected))
             }
@@ -101,8 +102,8 @@ impl QueueManager {
         Err(admin::Error::invalid("partition_count", after, expected))
     }
 
-    /// A group that orders by key and has jobs in the topic that can still run, with their description and the remedy.
-    async fn ordered_backlog(&self, topic: &TopicName) -> Result<Option<(GroupId, String)>, Error> {
+    /// A group that orders by key and has unsettled records in the topic, and their number.
+    async fn ordered_backlog(&self, topic: &TopicName) -> Result<Option<(GroupId, u64)>, Error> {
         // Waits for the partitions' leaders. Statistics of any name do that.
         self.unsettled(&letters_group()?, topic).await?;
         let context = Context::internal();
@@ -117,11 +118,7 @@ impl QueueManager {
                 if found.is_some_and(|group| group.policy.order_by_key) {
                     let records = self.unsettled(&listed.group, topic).await?;
                     if records > 0 {
-                        let remedy = "stop the producers until its workers have settled them";
-                        return Ok(Some((listed.group, format!("{records} unsettled records; {remedy}"))));
-                    }
-                    if self.has_keyed_letters(&listed.group, topic).await? {
-                        return Ok(Some((listed.group, "dead letters; replay or purge them".to_owned())));
+                        return Ok(Some((listed.group, records)));
                     }
                 }
             }
@@ -130,20 +127,6 @@ impl QueueManager {
             }
             list.page_token = page.next_page_token;
         }
-    }
-
-    async fn has_keyed_letters(&self, group: &GroupId, topic: &TopicName) -> Result<bool, Error> {
-        let mut from = Some(Offset(0));
-        while let Some(next) = from {
-            let list = ListLetters { from: next, ..ListLetters::default() };
-            let page = self.list_dead_letters(&Context::internal(), group, topic, list).await?;
-            let has_key = |record| record::Parts::read(record).is_ok_and(|parts| parts.key.is_some());
-            if page.letters.iter().any(|letter| !letter.is_copy || has_key(&letter.record)) {
-                return Ok(true);
-            }
-            from = page.next;
-        }
-        Ok(false)
     }
 
     async fn unsettled(&self, group: &GroupId, topic: &TopicName) -> Result<u64, Error> {

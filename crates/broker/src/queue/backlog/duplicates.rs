@@ -8,9 +8,9 @@ use super::load::Found;
 use crate::queue::partition::QueuePartition;
 use crate::queue::table::UniqueKey;
 use crate::queue::types::error::Error;
-use flotilla_machine::queue::Settlement;
 use flotilla_machine::queue::parked::{Fields, Index};
-use flotilla_types::Offset;
+use flotilla_machine::queue::{Record, Settlement};
+use flotilla_types::{Offset, TimestampMs};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl QueuePartition {
@@ -39,15 +39,16 @@ impl QueuePartition {
         let (now, table) = (self.now(), self.table.lock());
         self.read_state(|state| {
             let mut duplicates = Vec::new();
+            let is_waiting = |offset| !state.is_closed(offset) && will_run(state.record(offset));
             for (key, &Found { offset, fields, .. }) in keyed {
                 if state.lease(offset).is_some() || state.pending(offset).is_some() {
                     continue;
                 }
                 let record = state.record(offset);
                 let follows = first.get(&key).is_some_and(|first| *first < offset);
-                if record.is_none() && (follows || table.has_waiting(key, offset, now)) {
+                if record.is_none() && (follows || table.waiting_before(key, offset, now).any(is_waiting)) {
                     duplicates.push(offset);
-                } else if !follows && record.is_none_or(|of| of.dead.is_none()) && !is_expired(&fields, now) {
+                } else if !follows && will_run(record) && !is_expired(&fields, now) {
                     first.insert(key, offset);
                 }
             }
@@ -68,7 +69,9 @@ impl QueuePartition {
                 while let Some(offset) = rows.offsets((Index::Keys, key.0), from, 1)?.pop() {
                     let void = voids.iter().find(|void| (void.from..void.to).contains(&offset));
                     from = void.map_or(offset.next(), |void| void.to);
-                    let fields = rows.job(offset)?.filter(|_| void.is_none()).map(|job| job.fields);
+                    let job =
+                        rows.job(offset)?.filter(|job| void.is_none() && will_run(job.record(0).as_ref()));
+                    let fields = job.map(|job| job.fields);
                     if fields.is_some_and(|fields| fields.canary_hash == key.1 && !is_expired(&fields, now)) {
                         found.insert(key, offset);
                         break;
@@ -81,6 +84,11 @@ impl QueuePartition {
     }
 }
 
-fn is_expired(fields: &Fields, now: i64) -> bool {
+/// A job whose lease has expired may not run again, because its worker can still acknowledge it.
+fn will_run(record: Option<&Record>) -> bool {
+    record.is_none_or(|record| record.dead.is_none() && record.expired.is_none())
+}
+
+fn is_expired(fields: &Fields, now: TimestampMs) -> bool {
     fields.expire_at.is_some_and(|at| at <= now)
 }

@@ -4,6 +4,7 @@ use super::inherit::Withheld;
 use crate::forward::as_text;
 use crate::queue::types::batch::LogRecord;
 use bytes::Bytes;
+use flotilla_filter::key_hash::partition_for;
 use flotilla_machine::queue::{Cause, Record};
 use flotilla_types::trace::{CORRELATION_ID, Carried, TRACEPARENT, correlation_of};
 use flotilla_types::{GroupId, LogIndex, Offset, PartitionId, TimestampMs, TopicId, TopicName, record};
@@ -18,6 +19,8 @@ mod header {
     pub const TOPIC: &str = "dlq.topic";
     pub const TOPIC_ID: &str = "dlq.topic_id";
     pub const PARTITION: &str = "dlq.partition";
+    /// The number of partitions among which the key selected this one, if the group orders by key.
+    pub const PARTITIONS: &str = "dlq.partitions";
     pub const OFFSET: &str = "dlq.offset";
     pub const GROUP: &str = "dlq.group";
     pub const CAUSE: &str = "dlq.cause";
@@ -41,6 +44,9 @@ pub struct DeadLetter {
     pub topic_id: TopicId,
     /// Its partition.
     pub partition: PartitionId,
+    /// The number of partitions among which its key selected that one, if the group orders by key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<u32>,
     /// Its offset.
     pub offset: Offset,
     /// The group that dead-lettered it.
@@ -87,6 +93,8 @@ pub(super) struct Source<'a> {
     pub partition: PartitionId,
     pub offset: Offset,
     pub group: &'a GroupId,
+    /// The topic's number of partitions, if the group orders by key.
+    pub partitions: Option<u32>,
 }
 
 impl Source<'_> {
@@ -136,6 +144,11 @@ pub(super) fn write(
     add(header::TOPIC, source.topic.to_string());
     add(header::TOPIC_ID, source.topic_id.to_wire());
     add(header::PARTITION, source.partition.to_string());
+    if let Some((key, partitions)) = parts.and_then(|parts| parts.key).zip(source.partitions)
+        && partition_for(key, partitions) == source.partition
+    {
+        add(header::PARTITIONS, partitions.to_string());
+    }
     add(header::OFFSET, source.offset.to_string());
     add(header::GROUP, source.group.to_string());
     add(header::ATTEMPTS, state.failures.to_string());
@@ -186,6 +199,7 @@ pub(crate) fn read(
         topic: TopicName::new(find(header::TOPIC)?).ok()?,
         topic_id: TopicId::from_wire(find(header::TOPIC_ID)?)?,
         partition: PartitionId(find(header::PARTITION)?.parse().ok()?),
+        partitions: find(header::PARTITIONS).and_then(|count| count.parse().ok()),
         offset: Offset(find(header::OFFSET)?.parse().ok()?),
         group: GroupId::new(find(header::GROUP)?).ok()?,
         cause: find(header::CAUSE).unwrap_or_default().to_owned(),
@@ -238,7 +252,7 @@ mod tests {
     fn a_dead_letter_preserves_the_record_and_its_history() {
         let (topic, group) = (TopicName::new("orders").unwrap(), GroupId::new("g").unwrap());
         let (topic_id, partition, offset) = (TopicId(9), PartitionId(2), Offset(41));
-        let source = Source { topic: &topic, topic_id, partition, offset, group: &group };
+        let source = Source { topic: &topic, topic_id, partition, offset, group: &group, partitions: None };
         let dead = Some(Death { cause: Cause::Rejected, reason: "päng".to_owned(), at: 1_000 });
         let state = Record { failures: 3, first_delivery: Some(900), dead, ..Record::default() };
         let place = || (TopicName::new("orders.g.dlq").unwrap(), PartitionId(0));

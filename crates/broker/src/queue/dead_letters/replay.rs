@@ -3,6 +3,9 @@
 //! A dead letter is replayed first and marked as handled afterwards. If a run stops in between, the next run replays it
 //! again. A record that is republished to its topic is then deduplicated, but one that is redelivered to its group is
 //! not.
+//!
+//! With per-key order, a job must run in the partition of its key. If added partitions have moved the key, the job is
+//! republished to the new one, and cannot be redelivered.
 
 use super::format::{DeadLetter, bare};
 use super::list::{GetLetters, ListLetters, PAGE_MAX};
@@ -15,9 +18,12 @@ use crate::queue::manager::read::ReadRecords;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::letters_group;
 use bytes::Bytes;
+use flotilla_filter::key_hash::partition_for;
 pub use flotilla_types::api::ReplayTo;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, Monotonic, Offset, Permission, Rate, Reason, Resource, ShardId, TopicName};
+use flotilla_types::{
+    GroupId, Monotonic, Offset, Permission, Rate, Reason, Resource, ShardId, TopicName, record,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +38,7 @@ const SELECTED_MAX: usize = 10_000;
 /// Distinct causes of failure that a run reports.
 const CAUSES_MAX: usize = 20;
 const NO_COPY: &str = "the record is no longer in the topic, and its dead letter has no copy";
+const KEY_MOVED: &str = "the group orders by key, and added partitions have moved the key: republish instead";
 
 /// The dead letters to replay or purge.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -268,10 +275,15 @@ impl LetterRun {
     async fn redeliver(&mut self, letters: Vec<DeadLetter>) -> (Vec<Offset>, Result<(), Error>) {
         let mut by_source: BTreeMap<(ShardId, GroupId), Vec<DeadLetter>> = BTreeMap::new();
         for letter in letters {
-            if let Some(shard) = self.source(&letter) {
-                by_source.entry((shard, letter.group.clone())).or_default().push(letter);
-            } else {
+            let Some(shard) = self.source(&letter) else {
                 self.fail(self.missing_record_reason(&letter), 1);
+                continue;
+            };
+            let is_ordered = || self.manager.queue_record(&letter.group).definition.policy.order_by_key;
+            match self.destination(&letter).await {
+                Ok(Some(moved)) if moved != shard && is_ordered() => self.fail(KEY_MOVED.to_owned(), 1),
+                Ok(_) => by_source.entry((shard, letter.group.clone())).or_default().push(letter),
+                Err(error) => self.fail(error.to_string(), 1),
             }
         }
         let (mut handled, mut ended) = (Vec::new(), Ok(()));
@@ -300,12 +312,20 @@ impl LetterRun {
         (handled, ended)
     }
 
-    /// The partition with the letter's number in the topic of its name. In a topic that was created again with fewer
-    /// partitions, the number wraps around.
-    fn destination(&self, letter: &DeadLetter) -> Option<ShardId> {
+    /// The partition of the letter's key if that may have moved, and otherwise the one with the letter's number, in the topic
+    /// of its name. In a topic that was created again with fewer partitions, the number wraps around.
+    async fn destination(&self, letter: &DeadLetter) -> Result<Option<ShardId>, Error> {
         let routes = self.manager.routes();
-        let partitions = &routes.topics.get(&letter.topic)?.partitions;
-        Some(partitions[(letter.partition.get() as usize).checked_rem(partitions.len())?].shard)
+        let partitions = routes.topics.get(&letter.topic).map_or(&[][..], |topic| &topic.partitions[..]);
+        let (count, mut partition) = (partitions.len() as u32, letter.partition);
+        if count > 0
+            && letter.partitions.is_some_and(|before| before != count)
+            && let Some(record) = self.record_of(letter).await?
+            && let Some(key) = record::Parts::read(&record).ok().and_then(|parts| parts.key)
+        {
+            partition = partition_for(key, count);
+        }
+        Ok(partition.get().checked_rem(count).map(|index| partitions[index as usize].shard))
     }
 
     /// Appends the records to their topic.
@@ -314,9 +334,15 @@ impl LetterRun {
         // Wait for an unavailable partition once per page, not once per dead letter.
         let mut unavailable: BTreeMap<ShardId, String> = BTreeMap::new();
         for letter in letters {
-            let Some(shard) = self.destination(letter) else {
-                self.fail(self.missing_record_reason(letter), 1);
-                continue;
+            let shard = match self.destination(letter).await {
+                Ok(Some(shard)) => shard,
+                other => {
+                    self.fail(
+                        other.map_or_else(|error| error.to_string(), |_| self.missing_record_reason(letter)),
+                        1,
+                    );
+                    continue;
+                }
             };
             if let Some(cause) = unavailable.get(&shard) {
                 self.fail(cause.clone(), 1);

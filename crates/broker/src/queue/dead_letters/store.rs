@@ -95,13 +95,16 @@ impl QueueManager {
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
         let max_bytes =
             if self.has_level(FeatureLevel::V0_2) { limits::BODY_MAX_BYTES } else { limits::BATCH_MAX_BYTES };
+        let partitions =
+            self.routes().topics.get(&queue.place.topic).map(|topic| topic.partitions.len() as u32);
+        let partitions = partitions.filter(|_| policy.order_by_key);
         for (offset, state) in &dead {
             // The next record would be read and copied only to be left out.
             if bytes >= BATCH_BYTES {
                 break;
             }
             let original = queue.original(*offset).await?;
-            let source = queue.source(*offset);
+            let source = queue.source(*offset, partitions);
             let fits =
                 original.as_ref().is_none_or(|original| original.record.len() + HEADERS_BYTES <= max_bytes);
             let record = match &withheld {
@@ -130,9 +133,9 @@ impl QueueManager {
 }
 
 impl QueuePartition {
-    fn source(&self, offset: Offset) -> Source<'_> {
+    fn source(&self, offset: Offset, partitions: Option<u32>) -> Source<'_> {
         let TopicPartition { topic, topic_id, partition } = &self.place;
-        Source { topic, topic_id: *topic_id, partition: *partition, offset, group: &self.group }
+        Source { topic, topic_id: *topic_id, partition: *partition, offset, group: &self.group, partitions }
     }
 
     /// Records the metrics, log events and spans of stored dead letters.

@@ -21,7 +21,11 @@ const BACKOFF: Duration = Duration::from_secs(5);
 
 /// The priority of the next job in each partition that has one.
 #[derive(Debug, Default)]
-pub(in crate::queue) struct Priorities(BTreeMap<ShardId, u8>);
+pub(in crate::queue) struct Priorities {
+    next: BTreeMap<ShardId, u8>,
+    /// Under a rate limit, the best priority. Its partition may have to wait for a permit, which no other must take.
+    floor: u8,
+}
 
 declare_request! {
     /// With a `holder`, only the partitions from which that worker's streams receive are reported.
@@ -48,7 +52,7 @@ pub(super) struct Turn<T> {
 
 impl Priorities {
     pub fn best(&self) -> Option<u8> {
-        self.0.values().copied().max()
+        self.next.values().copied().max()
     }
 
     /// The order in which streams, pulls and share sessions ask for their next job: by priority, then an isolated job for
@@ -63,12 +67,12 @@ impl Priorities {
         let first = first % sources.len().max(1);
         sources.rotate_left(first);
         let best_of = |all: &Self, shards: S| {
-            shards.as_ref().iter().filter_map(|shard| all.0.get(shard)).copied().max()
+            shards.as_ref().iter().filter_map(|shard| all.next.get(shard)).copied().max()
         };
         sources.sort_by_cached_key(|source| (Reverse(best_of(&self, shards(source))), !has_isolated(source)));
         let turn = |source| {
-            let own = shards(&source).as_ref().iter().filter_map(|shard| self.0.remove(shard)).max();
-            let min_priority = self.best().unwrap_or(0);
+            let own = shards(&source).as_ref().iter().filter_map(|shard| self.next.remove(shard)).max();
+            let min_priority = self.best().unwrap_or(0).max(self.floor);
             Turn { source, min_priority, is_outranked: own.is_some_and(|own| own < min_priority) }
         };
         sources.into_iter().map(turn).collect()
@@ -85,7 +89,9 @@ impl QueueManager {
         holder: Option<Holder>,
     ) -> Priorities {
         let request = |shards| GetPriorities { group: group.clone(), shards, side, holder };
-        Priorities(self.query_leaders(leaders, request).await.into_iter().flatten().collect())
+        let next: BTreeMap<_, _> = self.query_leaders(leaders, request).await.into_iter().flatten().collect();
+        let is_limited = self.queue_record(group).definition.settings.max_rate.is_some();
+        Priorities { floor: next.values().copied().max().filter(|_| is_limited).unwrap_or(0), next }
     }
 
     /// The responses of the leaders that respond in time.
@@ -116,7 +122,8 @@ impl QueueManager {
         responses
     }
 
-    /// Those of the partitions that have a job now and, with a `holder`, a stream of that worker.
+    /// Those of the partitions that have a job now and, with a `holder`, a stream of that worker. The rate limit is
+    /// ignored, because it applies to all of them.
     pub(super) async fn with_records(
         &self,
         group: &GroupId,
@@ -129,7 +136,10 @@ impl QueueManager {
             // The delivery reports the error of a partition.
             if let Ok(queue) = self.queue_partition(shard, group, false).await
                 && holder.is_none_or(|holder| queue.table.lock().has_stream(holder))
-                && self.has_records(&queue, side).await == Ok(true)
+                && self
+                    .has_ready(&queue, side, || queue.admit_poll(side) || queue.paused_until().is_none())
+                    .await
+                    == Ok(true)
             {
                 found.push(queue);
             }

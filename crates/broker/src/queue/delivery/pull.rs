@@ -310,7 +310,7 @@ impl QueueManager {
             if count >= records || (count > 0 && size + RECORD_ENCODED_MAX > take.bytes) {
                 break;
             }
-            let (left_out, priority) = take.spread.draw(&*self.random);
+            let (left_out, priority) = take.spread.draw(shard);
             let request = AcquireRequest {
                 holder,
                 records: records - count,

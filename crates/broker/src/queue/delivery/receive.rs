@@ -251,6 +251,7 @@ impl Receiver {
         let release =
             |(offset, since)| Settlement::End { offset, since, how: queue.release((offset, since), 0) };
         queue.settle_all(others.map(release).collect()).await?;
+        queue.store_sequence(kept.keys().copied().collect(), self.options.sequence).await?;
         Ok(kept.into_values().collect())
     }
 

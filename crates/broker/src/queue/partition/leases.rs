@@ -12,7 +12,7 @@
 //! is replicated, an upper bound on the delivered offsets. A new leader then releases the records below it that no worker
 //! claims within that grace.
 
-use super::outbox::received;
+use super::outbox::{SettleResult, received};
 use super::{MAINTENANCE_INTERVAL, QueuePartition};
 use crate::queue::table::{Holder, Lease, NO_STREAM};
 use crate::queue::types::delivery_id::DeliveryId;
@@ -21,10 +21,11 @@ use bytes::Bytes;
 use flotilla_machine::queue::{
     End, LEASE_EXPIRED, LEASE_MAX_MS, LEASE_MIN_MS, Lease as StoredLease, Record, Refusal, Settlement,
 };
-use flotilla_types::{LogIndex, Monotonic, Mutant, Offset, planted};
+use flotilla_types::{FeatureLevel, LogIndex, Monotonic, Mutant, Offset, planted};
 use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 impl QueuePartition {
     /// Adds the replicated leases to a new table. This node's clock and the grantor's may each be off by `skew`. The
@@ -60,17 +61,36 @@ impl QueuePartition {
     /// Replicates the leases that were granted before feature level 16.
     pub(in crate::queue) async fn replicate_leases(self: &Arc<Self>) {
         let _delivering = self.delivery_lock.lock().await;
-        let responses = {
-            // The lock orders them before any later extension.
-            let (now, table) = (self.env.clock.monotonic(), self.table.lock());
-            let grant = |offset| {
-                table.lease(offset).and_then(|(lease, since)| {
-                    self.grant((offset, since), lease, lease.until.since(now)).ok()?
-                })
-            };
-            self.enqueue(table.leased().filter_map(grant).collect())
+        let leased = self.table.lock().leased().collect();
+        join_all(self.enqueue_grants(leased, 0)).await;
+    }
+
+    /// Stores the sequence of the stream that has taken over these leases, so that later leaders know it.
+    pub(in crate::queue) async fn store_sequence(
+        self: &Arc<Self>,
+        kept: Vec<Offset>,
+        sequence: u64,
+    ) -> Result<(), Error> {
+        if sequence == 0 || !self.has_level(FeatureLevel::V0_4) {
+            return Ok(());
+        }
+        // A refusal means that the delivery has ended.
+        let results = join_all(self.enqueue_grants(kept, sequence)).await.into_iter().map(received);
+        results.filter_map(Result::err).find(|error| !matches!(error, Error::Rules(_))).map_or(Ok(()), Err)
+    }
+
+    fn enqueue_grants(
+        self: &Arc<Self>,
+        leased: Vec<Offset>,
+        sequence: u64,
+    ) -> Vec<oneshot::Receiver<SettleResult>> {
+        // The lock orders them before any later extension.
+        let (now, table) = (self.env.clock.monotonic(), self.table.lock());
+        let grant = |offset| {
+            let (lease, since) = table.lease(offset)?;
+            self.grant((offset, since), lease, lease.until.since(now), sequence).ok()?
         };
-        join_all(responses).await;
+        self.enqueue(leased.into_iter().filter_map(grant).collect())
     }
 
     /// Whether a worker has opened a stream with a higher sequence, here or with an earlier leader that gave it jobs.
@@ -123,7 +143,7 @@ impl QueuePartition {
             );
         }
         let lease = self.table.lock().lease(offset).map_or(claimed, |(lease, _)| lease);
-        self.grant((offset, since), lease, duration)
+        self.grant((offset, since), lease, duration, 0)
     }
 
     /// The settlement that replicates a lease of the table, unless the group is not tracked.
@@ -132,6 +152,7 @@ impl QueuePartition {
         (offset, since): (Offset, LogIndex),
         lease: Lease,
         duration: Duration,
+        sequence: u64,
     ) -> Result<Option<Settlement>, Error> {
         let (Lease { holder, delivered_at, is_unconfirmed, .. }, now) = (lease, self.now());
         self.read_state(|state| {
@@ -145,7 +166,7 @@ impl QueuePartition {
                 until: now.saturating_add_unsigned(duration_ms),
                 duration_ms,
                 is_unconfirmed,
-                sequence: state.lease(offset).map_or(0, |stored| stored.sequence),
+                sequence: state.lease(offset).map_or(0, |stored| stored.sequence).max(sequence),
             };
             Some(Settlement::Lease { records: vec![(offset, since)], lease: Arc::new(lease) })
         })

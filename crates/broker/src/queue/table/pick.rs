@@ -97,6 +97,7 @@ impl Table {
                 tenant: acquire.options.tenant_breaker.filter(|_| self.has_tenants()).map(|_| tenant),
             });
         }
+        self.deliveries += picked.records.len() as u64;
         picked
     }
 

@@ -10,11 +10,18 @@ impl Table {
         fields.key.filter(|_| self.settings.is_unique()).map(|key| (key, fields.canary_hash))
     }
 
-    /// Whether a record with this key precedes `offset` and has yet to be delivered, or delivered again.
-    pub fn has_waiting(&self, key: UniqueKey, offset: Offset, now: TimestampMs) -> bool {
-        let mut earlier =
-            self.unique.range((key, Offset(0))..(key, offset)).map(|(_, offset)| &self.entries[offset]);
-        earlier.any(|entry| !matches!(entry.state, State::Leased(_)) && !entry.is_expired(now))
+    /// The records with this key before `offset` that have yet to be delivered, or delivered again.
+    pub fn waiting_before(
+        &self,
+        key: UniqueKey,
+        offset: Offset,
+        now: TimestampMs,
+    ) -> impl Iterator<Item = Offset> {
+        let earlier = self.unique.range((key, Offset(0))..(key, offset)).map(|(_, offset)| *offset);
+        earlier.filter(move |offset| {
+            let entry = &self.entries[offset];
+            !matches!(entry.state, State::Leased(_)) && !entry.is_expired(now)
+        })
     }
 
     /// Whether the group reads the whole log before a delivery, because a later record can overtake or duplicate the next.

@@ -16,7 +16,7 @@ pub(super) async fn change_leader(node: &Node) {
 }
 
 /// Leases the next job, and waits until that lease has expired.
-async fn let_expire(node: &Node) -> Delivery {
+pub(super) async fn let_expire(node: &Node) -> Delivery {
     let held = node.broker.pull(&context(), Pull { lease: Some(LEASE), ..pull(1) }).await.unwrap().remove(0);
     until("the end of the lease", async || get(node, 0).await.state != JobState::Running).await;
     held
@@ -116,30 +116,45 @@ async fn only_an_acknowledgement_counts_after_the_lease_and_it_unblocks_the_key(
 async fn a_delayed_open_changes_nothing() {
     let numbered =
         |sequence| Open { options: StreamOptions { sequence, ..Default::default() }, ..open("w", vec![]) };
-    for (has_job, is_closed, has_new_leader) in
-        [(false, false, false), (true, false, false), (true, true, false), (true, true, true)]
-    {
-        let case = format!("job: {has_job}, closed: {is_closed}, new leader: {has_new_leader}");
+    for (has_job, is_reopened, is_closed, has_new_leader) in [
+        (false, false, false, false),
+        (true, false, false, false),
+        (true, false, true, false),
+        (true, false, true, true),
+        (true, true, true, true),
+    ] {
+        let case = format!(
+            "job: {has_job}, reopened: {is_reopened}, closed: {is_closed}, new leader: {has_new_leader}"
+        );
         let node = node_after(Policy::default(), &[Step::Plain(1)]).await;
         let (broker, room) = (&node.broker, Room { records: 1, bytes: 1 << 20 });
         let mut current = Some(broker.receive(&context(), numbered(2)).await.unwrap());
+        let mut delayed = 1;
         if has_job {
             let Ok(Event::Records(held)) = current.as_ref().unwrap().next(room).await else {
                 panic!("{case}")
             };
             assert_eq!(settle(broker, says(&held[0], Outcome::Extend)).await, None);
+            if is_reopened {
+                let reopened = Open { held: vec![held[0].id.clone()], ..numbered(4) };
+                (current, delayed) = (Some(broker.receive(&context(), reopened).await.unwrap()), 3);
+            }
         }
         current.take_if(|_| is_closed);
         if has_new_leader {
             change_leader(&node).await;
         }
-        assert_eq!(broker.receive(&context(), numbered(1)).await.err(), Some(Error::Replaced), "{case}");
+        assert_eq!(
+            broker.receive(&context(), numbered(delayed)).await.err(),
+            Some(Error::Replaced),
+            "{case}"
+        );
         if !has_job {
             assert!(matches!(current.unwrap().next(room).await, Ok(Event::Records(_))), "{case}");
         }
         assert!(take_now(broker).await.is_empty(), "{case}");
         // A later stream, or one without a sequence, still releases the jobs that it does not name.
-        broker.receive(&context(), numbered(if is_closed { 3 } else { 0 })).await.unwrap();
+        broker.receive(&context(), numbered(if is_closed { 5 } else { 0 })).await.unwrap();
         assert_eq!(take_now(broker).await, [0], "{case}");
     }
 }

@@ -111,21 +111,13 @@ async fn partitions_are_not_added_while_a_group_with_key_order_has_unsettled_rec
         (true, Some((Outcome::Extend, None)), true),
         (true, Some((Outcome::Retry, delayed)), true),
         (true, Some((Outcome::Acknowledge, None)), false),
-        (true, Some((Outcome::Reject, None)), true),
-        (false, Some((Outcome::Reject, None)), false),
         (false, None, false),
     ] {
-        let node = node_with(&[]).await;
-        append(&node, &[super::filters::keyed("a")]).await;
-        let is_dead = matches!(outcome, Some((Outcome::Reject, _)));
+        let node = node_with(&["a"]).await;
         configure(&node.broker, Policy { order_by_key, ..Policy::default() }).await;
         if let Some((outcome, delay)) = outcome {
             let held = take(&node.broker, 1).await.remove(0);
             assert_eq!(settle(&node.broker, Settlement { delay, ..says(&held, outcome) }).await, None);
-        }
-        if is_dead {
-            until_letters(&node.broker, 1).await;
-            until("no job", async || super::backlogs::summary(&node.broker).await.depth.total() == 0).await;
         }
         for (partition_count, validate_only) in [(1, false), (6, true), (6, false)] {
             let update = crate::admin::UpdateTopic {
@@ -143,11 +135,54 @@ async fn partitions_are_not_added_while_a_group_with_key_order_has_unsettled_rec
             assert_eq!(refusal.is_some(), is_refused && partition_count > 1, "{outcome:?}: {refusal:?}");
             if let Some(refusal) = refusal {
                 assert_eq!(refusal.reason, Reason::InvalidArgument);
-                let jobs = if is_dead { "dead letters; replay or purge them" } else { "1 unsettled" };
                 assert!(
-                    refusal.message.contains(&format!("group workers orders by key and has {jobs}")),
+                    refusal.message.contains("group workers orders by key and has 1 unsettled"),
                     "{refusal:?}"
                 );
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_follows_its_key_to_an_added_partition() {
+    use super::backlogs::{add_partition_with, node_after};
+    use super::filters::keyed;
+    use flotilla_filter::key_hash::partition_for;
+    let key_in = |partition| {
+        (0..100).map(|n| format!("k{n}")).find(|key| partition_for(key.as_bytes(), 2).get() == partition)
+    };
+    // Whether the group orders by key, the key's new partition, the destination, and the partition of the replayed job.
+    for (order_by_key, moves_to, to, expected) in [
+        (true, 1, ReplayTo::Topic, Some(1)),
+        (true, 1, ReplayTo::Group, None),
+        (true, 0, ReplayTo::Topic, Some(0)),
+        (true, 0, ReplayTo::Group, Some(0)),
+        (false, 1, ReplayTo::Topic, Some(0)),
+        (false, 1, ReplayTo::Group, Some(0)),
+    ] {
+        for copy_value in [true, false] {
+            let case = format!("{order_by_key} {moves_to} {to:?} {copy_value}");
+            let node = node_after(Policy { order_by_key, copy_value, ..Policy::default() }, &[]).await;
+            let broker = &node.broker;
+            append(&node, &[keyed(&key_in(moves_to).unwrap())]).await;
+            assert_eq!(settle(broker, says(&take(broker, 1).await[0], Outcome::Reject)).await, None);
+            until_letters(broker, 1).await;
+            until("no job", async || super::backlogs::summary(broker).await.depth.total() == 0).await;
+            add_partition_with(&node, Vec::new()).await;
+            assert_eq!(settle(broker, says(&take(broker, 1).await[0], Outcome::Acknowledge)).await, None);
+
+            let selection =
+                LetterSelection { group: group(), topic: topic(), filter: String::new(), offsets: vec![] };
+            let mut run = broker.replay_dead_letters(&context(), selection, to, None, false).await.unwrap();
+            assert_eq!(run.next().await.unwrap().unwrap().done, u64::from(expected.is_some()), "{case}");
+            match expected {
+                Some(partition) => {
+                    assert_eq!(take(broker, 1).await[0].partition, PartitionId(partition), "{case}");
+                }
+                None => {
+                    assert!(run.failures().any(|(cause, _)| cause.ends_with("republish instead")), "{case}");
+                }
             }
         }
     }

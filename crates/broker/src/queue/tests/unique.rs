@@ -4,7 +4,7 @@ use super::backlogs::{HOUR_MS, append_all, by_key, node_after, summary, timed};
 use super::classes::{await_scan, header, work};
 use super::filters::{keyed, set};
 use super::jobs::{at, get};
-use super::late::change_leader;
+use super::late::{change_leader, let_expire};
 use super::*;
 use flotilla_types::Clock;
 use flotilla_types::record::field::{DELIVER_AT_MS, EXPIRE_AT_MS};
@@ -97,5 +97,26 @@ async fn duplicates_of_parked_jobs_are_skipped_without_growing_the_state() {
         assert!(queue.read_state(|state| state.pieces()).unwrap() < KEYS / 2);
         let expected: Vec<u64> = (0..KEYS as u64).map(|key| 2 * key).collect();
         assert_eq!(work(&node.broker, KEYS, 1_000).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_acknowledgement_does_not_take_the_place_of_a_new_job() {
+    for (is_parked, has_new_leader) in [(false, false), (false, true), (true, false), (true, true)] {
+        let node = unique(Policy::default()).await;
+        append(&node, &[keyed("a")]).await;
+        let (broker, late) = (&node.broker, let_expire(&node).await);
+        if is_parked {
+            broker.reschedule_jobs(&context(), &at(0), Due::After(Duration::from_secs(3_600))).await.unwrap();
+            let queue = broker.queues.local.find_any(&group()).unwrap();
+            until("a parked job", async || queue.has_parked_jobs().unwrap()).await;
+        }
+        if has_new_leader {
+            change_leader(&node).await;
+        }
+        append(&node, &[keyed("a"), keyed("a")]).await;
+        await_scan(broker).await;
+        assert_eq!(settle(broker, says(&late, Outcome::Acknowledge)).await, None);
+        assert_eq!(take_now(broker).await, [1], "parked: {is_parked}, new leader: {has_new_leader}");
     }
 }

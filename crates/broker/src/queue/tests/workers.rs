@@ -81,13 +81,35 @@ async fn priorities_hold_across_topics_even_if_the_worker_was_full_for_long() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn priorities_hold_across_partitions_under_a_rate_limit() {
+    let node = node_after(Policy::default(), &[]).await;
+    set(&node.broker, Setting::PriorityBy(header("priority"))).await;
+    super::backlogs::add_partition_with(&node, job("0", "")).await;
+    set(&node.broker, Setting::parse("max_rate", Some("10/s")).unwrap()).await;
+    append(&node, &vec![job("9", ""); 20]).await;
+    let mut priorities = Vec::new();
+    while priorities.len() < 21 {
+        priorities.extend(take(&node.broker, 1).await.iter().map(|job| job.priority.unwrap()));
+    }
+    assert_eq!(priorities, [&[9; 20][..], &[0]].concat());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tenant_in_one_partition_gets_the_share_of_one_that_waits_in_six() {
     const DELIVERIES: usize = 200;
-    for (is_stream, records) in [(false, 1), (false, 5), (true, 1), (true, 5)] {
+    for (is_stream, records, rate) in [
+        (false, 1, None),
+        (false, 5, None),
+        (true, 1, None),
+        (true, 5, None),
+        (false, 1, Some("10/s")),
+        (true, 1, Some("10/s")),
+    ] {
         let node = Node::start(config()).await;
         node.topic("orders", 6, TopicSettings::default()).await;
         configure(&node.broker, Policy::default()).await;
         set(&node.broker, Setting::FairBy(header("tenant"))).await;
+        set(&node.broker, Setting::parse("max_rate", rate).unwrap()).await;
         for (partition, tenant) in (0..6).map(|partition| (partition, "wide")).chain([(0, "narrow")]) {
             let jobs = vec![job("", tenant); 1_000];
             let mut request = batch_of(&topic(), &body(&jobs), 1_000, Compression::None, None);
@@ -111,7 +133,10 @@ async fn a_tenant_in_one_partition_gets_the_share_of_one_that_waits_in_six() {
             super::classes::acknowledge(&node.broker, &jobs).await;
         }
         let percent = 100 * narrow / (DELIVERIES * records);
-        assert!((40..=75).contains(&percent), "{percent} %, stream: {is_stream}, batches of {records}");
+        assert!(
+            (40..=75).contains(&percent),
+            "{percent} %, stream: {is_stream}, batches of {records}, rate: {rate:?}"
+        );
     }
 }
 

@@ -64,11 +64,12 @@ fn told(leases: &mut Leases, now: Monotonic) -> (Vec<(Outcome, u64)>, i64) {
     while let Some(request) = leases.outbox(&key()).next("billing", now) {
         match request {
             Request::Credit(more) => credit += more.records,
+            Request::CreditLimit(limit) => credit = limit.records,
             Request::Settle(request) => settled.extend(request.settlements.into_iter().map(|settlement| {
                 let number = std::str::from_utf8(&settlement.delivery_id).unwrap().parse().unwrap();
                 (settlement.outcome(), number)
             })),
-            other => panic!("not from here: {other:?}"),
+            Request::Open(open) => panic!("not from here: {open:?}"),
         }
     }
     (settled, credit)
@@ -101,6 +102,34 @@ fn a_place_is_free_once_the_work_is_done_and_credit_once_that_is_answered() {
     let finished = answer(&mut leases, 0, None, at(10_000));
     assert!(matches!(&finished[..], [(_, Ok(()))]));
     assert_eq!((told(&mut leases, at(10_000)), leases.held()), ((vec![], 1), 1));
+}
+
+#[test]
+fn a_full_worker_withdraws_its_credit_before_it_releases_the_jobs_without_a_slot() {
+    let (mut leases, other) = (worker(1), (key().0, PartitionId(1)));
+    leases.set_limits(&key(), true);
+    assert_eq!(told(&mut leases, at(0)), (vec![], 1));
+    leases.skip(&key(), 0);
+    leases.open(&other);
+    leases.set_limits(&other, true);
+    let mut first = arrival(9);
+    first.record.partition = other.1;
+    leases.arrive(&other, vec![first], at(1));
+    assert_eq!(leases.outbox(&key()).next("billing", at(1)), Some(Request::CreditLimit(Default::default())));
+    arrive(&mut leases, 0..1, at(2));
+    assert_eq!((told(&mut leases, at(2)).0, leases.counts()), (vec![(Outcome::Release, 0)], (0, 1)));
+}
+
+#[test]
+fn a_cancelled_job_does_not_start_and_a_running_one_keeps_its_lease() {
+    let mut leases = worker(1);
+    arrive(&mut leases, 0..3, at(0));
+    let running = leases.begin(1, at(0)).remove(0);
+    leases.cancel(&["0".into(), "1".into()], at(1));
+    assert!(running.lease.cancelled.is_raised() && !running.lease.lost.is_raised());
+    assert_eq!(told(&mut leases, at(1)).0, [(Outcome::Release, 1)]);
+    ack(&mut leases, &running, at(2));
+    assert_eq!(leases.begin(1, at(2))[0].lease.offset, Offset(2));
 }
 
 #[test]

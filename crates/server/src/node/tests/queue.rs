@@ -238,7 +238,8 @@ async fn what_calls_about_queues_refuse() {
     let (invalid, later) =
         (v1::ErrorReason::InvalidArgument as i32, v1::ErrorReason::UnsupportedVersion as i32);
     assert_eq!(reasons(&mut queue, settlements).await, [invalid, invalid, later, 0]);
-    assert_eq!(reasons(&mut queue, vec![ack()]).await, [v1::ErrorReason::InvalidRecordState as i32]);
+    let again = vec![ack(), Settlement { outcome: v1::settle_request::Outcome::Retry.into(), ..ack() }];
+    assert_eq!(reasons(&mut queue, again).await, [0, v1::ErrorReason::InvalidRecordState as i32]);
 
     let list = v1::ListDeadLettersRequest { group_id: g(), topic: t(), ..Default::default() };
     for (what, wrong) in [

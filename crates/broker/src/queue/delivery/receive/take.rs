@@ -94,11 +94,11 @@ impl Receiver {
         let turns = priorities.turns(queues, first, |queue| [queue.id()], has_isolated);
         let spread = self.spread().await?;
         for Turn { source: queue, min_priority, is_outranked } in turns {
-            let (left_out, priority) = spread.draw(&*self.manager.random);
+            let (left_out, priority) = spread.draw(queue.id());
             if is_outranked {
                 back_off();
             } else if spread != Spread::default() {
-                // The next draw may admit a tenant.
+                // No local event reports the next draw.
                 self.outranked.fetch_max(1, Ordering::Relaxed);
             }
             let request = AcquireRequest {
