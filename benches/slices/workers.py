@@ -1,5 +1,6 @@
 """The scenario for the capacity of workers. It runs each library's conformance driver, and the CLI for Rust."""
 
+import fcntl
 import json
 import queue
 import sys
@@ -55,8 +56,11 @@ class Pool(NamedTuple):
         threading.Thread(target=self._read, args=(process,), daemon=True).start()
 
     def _read(self, process: Popen[str]) -> None:
+        assert process.stdout
         try:
-            for line in process.stdout or ():
+            # Node.js fails a write to a full pipe.
+            fcntl.fcntl(process.stdout, fcntl.F_SETPIPE_SZ, 1 << 20)
+            for line in process.stdout:
                 if "invoke" in line:
                     self.starts.put(time.monotonic())
         except ValueError:
