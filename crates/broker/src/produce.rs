@@ -283,6 +283,7 @@ impl Writer {
             require_keys: topic.resolved.cleanup.is_compacted(),
             max_record_bytes: self.max_record_bytes(topic),
             allow_large: self.has_level(FeatureLevel::V0_2),
+            allow_many_headers: self.has_level(FeatureLevel::V0_4),
             codec: topic.kafka.codec,
             clear_timestamps: topic.kafka.has_append_time,
         }

@@ -68,6 +68,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<delivery::isolation::GetLoad>(),
     Handler::of::<delivery::priorities::GetPriorities>(),
     Handler::of::<ReleaseUnsent>(),
+    Handler::of::<share::departure::EndLeases>(),
     Handler::of::<delivery::fairness::GetTenants>(),
     Handler::of::<delivery::cancelled::FindCancelled>(),
     Handler::of::<manager::sync::SyncGroup>(),

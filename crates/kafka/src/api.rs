@@ -60,7 +60,7 @@ mod share_group_heartbeat;
 mod sync_group;
 mod txn_offset_commit;
 
-pub(crate) use api_versions::UnsupportedApiVersions;
+pub(crate) use api_versions::{KAFKA_VERSION, UnsupportedApiVersions};
 
 use crate::call::{DynHandler, Handler};
 use crate::connection_error::ConnectionError;

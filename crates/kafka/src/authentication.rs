@@ -148,13 +148,21 @@ impl<'a> Authentication<'a> {
         Ok(self.context())
     }
 
+    /// Those that the listener offers.
+    pub fn mechanisms(&self) -> impl Iterator<Item = Mechanism> {
+        Mechanism::ALL.into_iter().filter(|mechanism| self.authenticator.offers(mechanism.name()))
+    }
+
     /// Starts an exchange with the named mechanism.
     pub fn select(&self, name: &str, is_raw: bool) -> Result<(), Error> {
-        let Some(mechanism) = Mechanism::ALL.into_iter().find(|known| known.name() == name) else {
+        let Some(mechanism) = self.mechanisms().find(|known| known.name() == name) else {
             let name: String = name.chars().take(MECHANISM_MAX_CHARS).collect();
-            let reason = format!(
-                "mechanism {name:?} is not supported; use SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER"
-            );
+            let reason = match self.mechanisms().map(Mechanism::name).collect::<Vec<_>>().join(", ") {
+                offered if offered.is_empty() => {
+                    "the listener has no SASL mechanism; connect without SASL".to_owned()
+                }
+                offered => format!("mechanism {name:?} is not supported; the listener has {offered}"),
+            };
             return Err(self.fail(Code::UnsupportedSaslMechanism, reason));
         };
         let previous = self.state.lock().mechanism;

@@ -17,6 +17,11 @@ pub trait Authenticator: Send + Sync {
     fn authenticate<'a>(&'a self, bearer: Bearer<'a>, api: &'a str)
     -> BoxFuture<'a, Result<Context, Denied>>;
 
+    /// Whether the listener offers the SASL mechanism with this name.
+    fn offers(&self, _mechanism: &str) -> bool {
+        true
+    }
+
     /// Whether clients have identities. Otherwise, all are anonymous.
     fn is_enabled(&self) -> bool {
         true

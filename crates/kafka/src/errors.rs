@@ -76,6 +76,7 @@ impl Scope {
             (_, R::PermissionDenied | R::Unauthenticated) => Code::TopicAuthorizationFailed,
             (_, R::UnknownTopicOrPartition | R::NotFound) => Code::UnknownTopicOrPartition,
             (Self::Metadata, R::InvalidArgument) => Code::InvalidTopicException,
+            (Self::Metadata, R::QuotaExceeded) => Code::PolicyViolation,
             (Self::Metadata, _) => Code::LeaderNotAvailable,
 
             (_, R::NotLeader) if failure.metadata.iter().any(|(key, _)| *key == FOLLOWER_HIGH_WATERMARK) => {
@@ -182,7 +183,8 @@ mod tests {
             (&[R::BatchTooLarge], [10, 56, 5, 15, 15, 15]),
             (&[R::DiskFull, R::StorageFailure], [56, 56, 5, 15, 15, 15]),
             (&[R::RequestTimedOut], [7, 56, 5, 15, 15, 15]),
-            (&[R::Overloaded, R::QuotaExceeded, R::CoordinatorLoading], [19, 56, 5, 14, 15, 15]),
+            (&[R::Overloaded, R::CoordinatorLoading], [19, 56, 5, 14, 15, 15]),
+            (&[R::QuotaExceeded], [19, 56, 44, 14, 15, 15]),
             (&[R::NotEnoughReplicas, R::ConcurrentTransactions, R::NotCoordinator], [19, 56, 5, 15, 15, 15]),
             (&[R::UnsupportedVersion], [43, 56, 5, 15, 15, 15]),
             (&[R::OutOfOrderSequence], [45, 56, 5, 15, 15, 15]),

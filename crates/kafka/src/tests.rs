@@ -14,6 +14,7 @@ mod effects;
 mod fetch_sessions;
 mod followers;
 mod groups;
+mod limits;
 mod metadata;
 mod quotas;
 mod records;

@@ -44,7 +44,8 @@ pub use record::{Cause, Death, Record};
 pub use settings::{Setting, Settings, filter_hash, settings_digest};
 pub use staged::{Pending, Resolved, Stage, Staged, TRANSACTION_ABORTED};
 pub use tracking::{
-    CONNECTION_LOST, CONSUMER_CLOSED, Details, Fate, LEASE_EXPIRED, Lease, Tracking, is_crash,
+    CONNECTION_LOST, CONSUMER_CLOSED, CONSUMER_RELEASED, Details, Fate, LEASE_EXPIRED, Lease, Tracking,
+    is_crash,
 };
 
 pub(crate) use settings::settings_level_after;

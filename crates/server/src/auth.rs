@@ -22,7 +22,7 @@ pub use flotilla_broker::access::Bearer;
 pub use openid::Provider;
 pub use settings::warnings;
 
-use crate::config::{Anonymous, AuthMode};
+use crate::config::{Anonymous, AuthMode, ListenerSecurity};
 use crate::listener::{Certificate, Client};
 use crate::metrics::{CallerLabel, Metrics};
 use flotilla_broker::{Broker, Context, Denied, ShownToken};
@@ -49,6 +49,7 @@ pub struct Credentials<'a> {
 pub struct Authenticator {
     broker: Arc<Broker>,
     anonymous: Anonymous,
+    accepts_certificates: bool,
     mapping_rules: Arc<MappingRules>,
     admin_tokens: AdminTokens,
     /// The OpenID provider whose tokens are accepted in addition to the cluster's.
@@ -68,6 +69,7 @@ impl Authenticator {
         Self {
             broker,
             anonymous: mode.anonymous(),
+            accepts_certificates: true,
             mapping_rules: Arc::default(),
             admin_tokens,
             provider,
@@ -81,8 +83,12 @@ impl Authenticator {
     }
 
     /// A copy for a Kafka listener.
-    pub(crate) fn for_listener(&self, anonymous: Anonymous) -> Self {
-        Self { anonymous, ..self.clone() }
+    pub(crate) fn for_listener(&self, listener: &ListenerSecurity) -> Self {
+        Self {
+            anonymous: listener.anonymous,
+            accepts_certificates: listener.accepts_certificates(),
+            ..self.clone()
+        }
     }
 
     /// Identifies the caller and records the outcome; `call` names the request in the log. Waits for the OpenID
@@ -135,11 +141,15 @@ impl Authenticator {
             // The certificate is ignored here. Otherwise, a client that already has one would need ACLs before an
             // administrator could create them.
             Bearer::Absent if self.anonymous == Anonymous::Allow => Ok(Principal::Anonymous.into()),
-            Bearer::Absent => match &credentials.client.certificate {
-                Some(certificate) => self.identify_certificate(certificate),
-                None if self.anonymous == Anonymous::Acls => Ok(Principal::Named(ANONYMOUS.into()).into()),
-                None => Err(Denied::NoToken.into()),
-            },
+            Bearer::Absent => {
+                match credentials.client.certificate.as_ref().filter(|_| self.accepts_certificates) {
+                    Some(certificate) => self.identify_certificate(certificate),
+                    None if self.anonymous == Anonymous::Acls => {
+                        Ok(Principal::Named(ANONYMOUS.into()).into())
+                    }
+                    None => Err(Denied::NoToken.into()),
+                }
+            }
         }
     }
 

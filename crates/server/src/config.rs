@@ -24,7 +24,7 @@ pub use archive::Archive;
 pub(crate) use check::is_advertisable;
 pub use error::InvalidConfig;
 pub(crate) use kafka::listeners as kafka_listeners;
-pub use listener_settings::{Anonymous, ListenerSettings, ListenerTls};
+pub use listener_settings::{Anonymous, Credential, ListenerSettings, ListenerTls};
 pub(crate) use listeners::ListenerSecurity;
 pub use sources::{LoadError, Overrides, ignored_variables, keys, load};
 pub use telemetry::{MetricsExport, Telemetry, Traces};
@@ -283,6 +283,8 @@ pub struct Openid {
     pub issuer: String,
     /// What tokens for this cluster have in `aud`.
     pub audience: String,
+    /// Whether a token without `aud` is refused. If not, `audience` may be empty, which accepts any. Default `true`.
+    pub require_audience: bool,
     /// The provider's JSON Web Key Set: a file, or the `https://` URL of the key set or of a discovery document. Default
     /// empty: the discovery document of `issuer`.
     pub keys: String,
@@ -371,6 +373,7 @@ impl Default for Openid {
         Self {
             issuer: String::new(),
             audience: String::new(),
+            require_audience: true,
             keys: String::new(),
             ca: PathBuf::new(),
             token_file: PathBuf::new(),

@@ -117,6 +117,10 @@ impl flotilla_kafka::Authenticator for ClientAuthenticator<'_> {
             .then_some(self.kafka.login_timeout)
     }
 
+    fn offers(&self, mechanism: &str) -> bool {
+        self.listener.security.accepts(mechanism)
+    }
+
     fn is_enabled(&self) -> bool {
         self.listener.authenticator.is_some()
     }

@@ -361,7 +361,8 @@ impl ResourcePattern {
             prefix if kind == ResourceClass::Subject => SubjectName::new(prefix.unwrap_or(name)).map(drop),
             prefix if matches!(kind, ResourceClass::Group | ResourceClass::TransactionalId) => {
                 let id = prefix.unwrap_or(name);
-                match name::check_id(id) {
+                // Released clients cannot list an ACL with a longer name. A prefix covers such ids.
+                match name::check_id_within(id, NAME_MAX_LEN) {
                     // It would be mistaken for a wildcard.
                     Ok(()) if id.contains('*') => {
                         Err(format!("name {id:?} has '*', expected a literal name"))

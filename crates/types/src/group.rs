@@ -6,9 +6,9 @@ use std::fmt;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Declares an id type. `$base_max` is its maximum length below feature level 11.
+/// Declares an id type. `$max` is its maximum length, and `$base_max` that below feature level 11.
 macro_rules! named {
-    ($(#[$doc:meta])* $name:ident, $base_max:expr) => {
+    ($(#[$doc:meta])* $name:ident, $max:expr, $base_max:expr) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
         #[serde(try_from = "String", into = "String")]
@@ -17,7 +17,7 @@ macro_rules! named {
         impl $name {
             /// Validates the name and wraps it.
             pub fn new(name: &str) -> Result<Self, InvalidName> {
-                name::check_id(name)?;
+                name::check_id_within(name, $max)?;
                 Ok(Self(name.into()))
             }
 
@@ -62,16 +62,16 @@ macro_rules! named {
 pub(crate) use named;
 
 named! {
-    /// A group's name, 1 to 249 bytes of UTF-8 without control characters.
-    GroupId, crate::limits::NAME_MAX_LEN
+    /// A group's name, 1 to 1,024 bytes of UTF-8 without control characters.
+    GroupId, crate::limits::ID_MAX_LEN, crate::limits::NAME_MAX_LEN
 }
 named! {
-    /// A member's name, which its client chooses once, commonly a UUID. It follows the rules for group names.
-    MemberId, 128
+    /// A member's name, which its client chooses once, commonly a UUID. It is like a group name of at most 249 bytes.
+    MemberId, crate::limits::MEMBER_ID_MAX_LEN, 128
 }
 named! {
-    /// A static member's name, which survives restarts of its process. It follows the rules for group names.
-    InstanceId, crate::limits::NAME_MAX_LEN
+    /// A static member's name, which survives restarts of its process. It is like a group name of at most 249 bytes.
+    InstanceId, crate::limits::NAME_MAX_LEN, crate::limits::NAME_MAX_LEN
 }
 
 number! {
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn ten_kilobytes_are_no_name() {
         let long = "x".repeat(10_000);
-        assert_eq!(GroupId::new(&long), Err(InvalidName::TooLong { len: 10_000, max: 249 }));
+        assert_eq!(GroupId::new(&long), Err(InvalidName::TooLong { len: 10_000, max: 1_024 }));
         assert_eq!(MemberId::new(&long), Err(InvalidName::TooLong { len: 10_000, max: 249 }));
         assert!(MemberId::new("c0ffee00-0000-4000-8000-000000000001").is_ok());
         assert!(InstanceId::new("a\nb").is_err() && MemberId::new("").is_err());

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-/// Maximum length of a topic name, group name or transactional id, in bytes.
+/// Maximum length of a topic name or an instance id, in bytes.
 pub const NAME_MAX_LEN: usize = 249;
+/// Maximum length of a group id or a transactional id, in bytes. Below feature level 17, it is [`NAME_MAX_LEN`].
+pub const ID_MAX_LEN: usize = 1_024;
 /// The size of a record that every topic accepts: its key, value, headers and message id together, excluding encoding
 /// overhead. From feature level 15 on, a higher `max_batch_bytes` raises it.
 pub const RECORD_MAX_BYTES: usize = 1 << 20;
@@ -52,6 +54,8 @@ pub const PRODUCER_REMEMBERED_BATCHES: usize = 5;
 pub const PRODUCER_REPEAT_MAX: Duration = Duration::from_secs(4 * 60);
 /// Maximum number of headers in a record.
 pub const RECORD_MAX_HEADERS: usize = 1_000;
+/// Maximum number of headers in a record of a Kafka batch, from feature level 17 on.
+pub const KAFKA_RECORD_MAX_HEADERS: usize = 100_000;
 /// Maximum length of a group member's name, in bytes.
 pub const MEMBER_ID_MAX_LEN: usize = NAME_MAX_LEN;
 /// Maximum number of topics that a group member can subscribe to by name.

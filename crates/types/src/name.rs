@@ -34,7 +34,7 @@ pub enum InvalidName {
     /// A character outside the set. The name is shown escaped.
     #[error("name {name:?} has {character:?} at byte {at}, expected {}", expected_instead_of(*.character))]
     Character {
-        /// The name as given (at most 249 bytes).
+        /// The name as given, which is within its limit.
         name: String,
         /// The first character that is not allowed.
         character: char,
@@ -53,14 +53,19 @@ fn expected_instead_of(character: char) -> &'static str {
     if text::is_unsafe(character) { "no control characters" } else { "only A-Z a-z 0-9 . _ -" }
 }
 
-/// Checks a group, member, instance or transactional id. A valid id is safe to print, and has no zero byte, which
-/// separates the parts of a row key.
+/// Checks a group or transactional id. A valid id is safe to print, and has no zero byte, which separates the parts of a
+/// row key.
 pub fn check_id(id: &str) -> Result<(), InvalidName> {
+    check_id_within(id, limits::ID_MAX_LEN)
+}
+
+/// The same for ids with their own limit, in bytes.
+pub(crate) fn check_id_within(id: &str, max: usize) -> Result<(), InvalidName> {
     if id.is_empty() {
         return Err(InvalidName::Empty);
     }
-    if id.len() > limits::NAME_MAX_LEN {
-        return Err(InvalidName::TooLong { len: id.len(), max: limits::NAME_MAX_LEN });
+    if id.len() > max {
+        return Err(InvalidName::TooLong { len: id.len(), max });
     }
     match id.char_indices().find(|(_, c)| text::is_unsafe(*c)) {
         Some((at, character)) => Err(InvalidName::Character { name: id.to_owned(), character, at }),
@@ -70,7 +75,11 @@ pub fn check_id(id: &str) -> Result<(), InvalidName> {
 
 /// The feature level that an id requires. Older nodes apply the rule for topic names, with the limit `base_max`.
 pub(crate) fn id_level(id: &str, base_max: usize) -> FeatureLevel {
-    if check_len(id, base_max).is_ok() { FeatureLevel::BASE } else { FeatureLevel::KAFKA_GROUPS }
+    match check_len(id, base_max) {
+        Ok(()) => FeatureLevel::BASE,
+        Err(_) if id.len() > limits::NAME_MAX_LEN => FeatureLevel::V0_4,
+        Err(_) => FeatureLevel::KAFKA_GROUPS,
+    }
 }
 
 /// Whether a topic name may contain the character.

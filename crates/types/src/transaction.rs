@@ -8,9 +8,9 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 named! {
-    /// The name of a transactional producer, which survives restarts: 1 to 249 bytes of UTF-8 without
+    /// The name of a transactional producer, which survives restarts: 1 to 1,024 bytes of UTF-8 without
     /// control characters. The producer that requested it last holds it.
-    TransactionalId, crate::limits::NAME_MAX_LEN
+    TransactionalId, crate::limits::ID_MAX_LEN, crate::limits::NAME_MAX_LEN
 }
 
 impl TransactionalId {
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn ids_follow_the_rule_of_names() {
         assert_eq!(TransactionalId::new("copier-7").unwrap().as_str(), "copier-7");
-        for bad in ["", "a\nb", "a\0b", &"x".repeat(250)] {
+        for bad in ["", "a\nb", "a\0b", &"x".repeat(1_025)] {
             assert!(TransactionalId::new(bad).is_err(), "{bad:?}");
         }
     }

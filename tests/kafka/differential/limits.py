@@ -9,7 +9,7 @@ from differential.server import Observations, Server, attempt
 from wire import MIB, Record, batch, error
 
 NAMES = {"empty": "", "dot": ".", "dots": "..", "space": "a b", "unicode": "é", "249": "n" * 249, "250": "n" * 250}
-IDS = {"empty": "", "unicode": "é /:*", "control": "a\tb", "249": "n" * 249, "250": "n" * 250, "10000": "n" * 10_000}
+IDS = {"empty": "", "unicode": "é /:*", "control": "a\tb", "300": "n" * 300, "1024": "n" * 1024, "10000": "n" * 10_000}
 LAYOUTS: dict[str, dict[str, Any]] = {
     **{f"partitions={count}": {"partitions": count, "factor": 1} for count in (-2, 0, 1000, 10_001)},
     **{f"factor={factor}": {"factor": factor} for factor in (-2, -1, 0, 1, 2, 3, 4)},

@@ -41,7 +41,10 @@ impl Core {
         };
         self.require_level(required).map_err(|mut failure| {
             if failure.reason == Reason::UnsupportedVersion {
-                let rule = "cannot use an id that is not a valid topic name, or a member id above 128 bytes";
+                let rule = match required {
+                    FeatureLevel::V0_4 => "cannot use an id above 249 bytes",
+                    _ => "cannot use an id that is not a valid topic name, or a member id above 128 bytes",
+                };
                 failure.message = format!("{rule}: {}", failure.message);
             }
             Denied::UnsupportedId(Box::new(failure))

@@ -8,7 +8,7 @@ use flotilla_types::{GroupId, Monotonic, NodeId, ShardId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use tokio::sync::Notify;
 
 /// The maximum number of queued [`Resolutions`]. If one is dropped, its leases are corrected when they expire.
@@ -75,6 +75,10 @@ pub(crate) struct Notices {
     pub offsets: Mutex<BTreeMap<ShardId, OffsetsUsage>>,
     /// The number of `Subscribe` streams of each group that has some.
     pub subscriptions: Mutex<BTreeMap<String, usize>>,
+    /// The partitions of all share sessions.
+    pub share_partitions: AtomicUsize,
+    /// Those of the largest session that was refused since the limits were last measured.
+    pub refused_share_partitions: AtomicUsize,
     /// The groups that throttle a partition led by this node, and make no progress.
     pub stalled_groups: Mutex<Vec<(ShardId, GroupId)>>,
     /// The queue groups that keep expired records only because of jobs that are not due yet.

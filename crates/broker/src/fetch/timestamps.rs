@@ -20,7 +20,7 @@ const PAGE_BYTES: usize = 256 << 10;
 
 /// A record that a search has found.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Match {
+pub(crate) struct Match {
     pub offset: Offset,
     pub timestamp: TimestampMs,
     pub term: Term,
@@ -35,7 +35,7 @@ struct Search {
 
 impl Reader {
     /// The first record in `offsets` whose timestamp is `target` or later. `offsets` ends at a batch boundary.
-    pub(super) async fn first_record_at(
+    pub(crate) async fn first_record_at(
         &self,
         shard: &Shard,
         offsets: Range<Offset>,

@@ -18,7 +18,7 @@ mod session;
 pub use flotilla_machine::groups::Partitions;
 pub use request::{DescribedMember, Description, Heartbeat, HeartbeatResponse, Intent, TopicPartitions};
 
-pub(crate) use session::SESSION_TIMEOUT;
+pub(crate) use session::{HEARTBEAT_INTERVAL, SESSION_TIMEOUT, bounded_interval};
 
 pub(super) use describe::state_name;
 pub(super) use ownership::Ownership;

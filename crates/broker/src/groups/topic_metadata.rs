@@ -129,8 +129,39 @@ impl GroupCoordinator {
 }
 
 impl Local {
-    /// The topics that match, as many as count for a group. Patterns are compiled once.
+    /// The topics that match, as many as count for a group.
     fn matches(&self, text: &str, routes: &Routes) -> Result<BTreeSet<TopicName>, String> {
+        Ok(self.all_matches(text, routes)?.take(PATTERN_TOPICS_MAX).cloned().collect())
+    }
+
+    /// Refuses a pattern that matches a wanted topic beyond the limit. A Kafka client would not notice its absence.
+    pub(super) fn check_matches(
+        &self,
+        text: &str,
+        routes: &Routes,
+        is_wanted: impl Fn(&TopicName) -> bool,
+    ) -> Result<(), Error> {
+        let invalid = |why| Error::invalid("subscription.topic_regex", text, why);
+        match self
+            .all_matches(text, routes)
+            .map_err(invalid)?
+            .skip(PATTERN_TOPICS_MAX)
+            .find(|topic| is_wanted(topic))
+        {
+            None => Ok(()),
+            Some(topic) => Err(invalid(format!(
+                "matches more than {PATTERN_TOPICS_MAX} topics, so {topic} would not be read; use a narrower pattern, or \
+                 group.protocol=classic"
+            ))),
+        }
+    }
+
+    /// In the order of their names. Patterns are compiled once.
+    fn all_matches<'a>(
+        &self,
+        text: &str,
+        routes: &'a Routes,
+    ) -> Result<impl Iterator<Item = &'a TopicName> + use<'a>, String> {
         let known = self.patterns.lock().get(text).cloned();
         let pattern = match known {
             Some(pattern) => pattern,
@@ -140,8 +171,7 @@ impl Local {
                 pattern
             }
         };
-        let matches = routes.topics.keys().filter(|topic| pattern.matches(topic));
-        Ok(matches.take(PATTERN_TOPICS_MAX).cloned().collect())
+        Ok(routes.topics.keys().filter(move |topic| pattern.matches(topic)))
     }
 
     /// Patterns that no coordinator has any more are forgotten, once there are many.
@@ -223,5 +253,11 @@ mod tests {
         let matches = Local::default().matches("t.*", &routes).unwrap();
         let last = name(PATTERN_TOPICS_MAX - 1);
         assert_eq!((matches.len(), matches.last()), (PATTERN_TOPICS_MAX, Some(&last)));
+        let check = |pattern, wanted: usize| {
+            Local::default().check_matches(pattern, &routes, |topic| *topic == name(wanted))
+        };
+        assert!(check("t.*", PATTERN_TOPICS_MAX - 1).is_ok() && check("t1.*", PATTERN_TOPICS_MAX).is_ok());
+        let refusal = check("t.*", PATTERN_TOPICS_MAX).unwrap_err().to_string();
+        assert!(refusal.contains("topic_regex") && refusal.contains("t10000 would not be read"), "{refusal}");
     }
 }

@@ -5,6 +5,7 @@ use crate::core::Core;
 use crate::core::notices::Usage;
 use crate::core::reserve::{SUBSCRIPTIONS_MAX, Table};
 use crate::groups::offsets_budget::{measure_offsets, offsets_table};
+use crate::queue::share;
 use crate::telemetry::metrics::LimitLabel;
 use crate::transactions::eviction::{evictable, id_table};
 use flotilla_machine::controller::{self, Controller};
@@ -15,6 +16,7 @@ use flotilla_types::limits::{GROUP_OFFSETS_MAX, PARTITION_MAX_CHUNKS};
 use flotilla_types::{ShardId, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 pub(crate) const INTERVAL: Duration = Duration::from_secs(15);
@@ -45,6 +47,7 @@ limits! {
     SCHEMA_BYTES = "schema_bytes", "delete unused schema versions permanently";
     GROUPS = "groups", "delete unused groups, or lower broker.groups.offsets_expiry";
     GROUP_MEMBERS = "group_members", "raise broker.groups.members_max";
+    PATTERN_TOPICS = "pattern_topics", "subscribe with narrower patterns, because further topics are not read";
     MEMBER_BYTES = "member_bytes", "stop unused Kafka consumers, or use group.protocol=consumer";
     SUBSCRIPTIONS = "subscriptions", "spread Subscribe streams over more nodes";
     GROUP_OFFSETS = "group_offsets", "split the group, or delete its unused offsets";
@@ -59,6 +62,7 @@ limits! {
     QUEUE_GAPS = "queue_gaps", "finalize the upgrade, after which gaps are not limited";
     QUEUE_DEAD_LETTERS = "queue_dead_letters", "check the dead-letter topic";
     SCHEDULES = "schedules", "delete unused schedules";
+    SHARE_PARTITIONS = "share_partitions", "use fewer share consumers, or raise broker.read_bytes";
     GROUP_CONFIGS = "group_configs", "delete the Kafka configs of unused share groups";
 }
 
@@ -109,6 +113,9 @@ impl Core {
         *self.notices.offsets.lock() = offsets;
         let subscriptions = self.notices.subscriptions.lock().values().sum();
         highest.insert(SUBSCRIPTIONS, (None, subscriptions, SUBSCRIPTIONS_MAX));
+        let share_partitions = self.notices.share_partitions.load(Ordering::Relaxed)
+            + self.notices.refused_share_partitions.swap(0, Ordering::Relaxed);
+        highest.insert(SHARE_PARTITIONS, (None, share_partitions, share::partitions_max(&self.config)));
         if self.config.replicas_max > 0 {
             let own = self.read_controller(|controller| controller.counts_on(self.info.id).replicas);
             highest.insert(REPLICAS, (None, own.unwrap_or(0) as usize, self.config.replicas_max as usize));
@@ -187,6 +194,11 @@ impl Core {
         vec![
             (GROUPS, all.len(), groups::GROUPS_MAX),
             (GROUP_MEMBERS, highest(groups::Group::member_count), config.groups.members_max as usize),
+            (
+                PATTERN_TOPICS,
+                all.patterns().values().map(|of| of.topics.len()).max().unwrap_or(0),
+                groups::PATTERN_TOPICS_MAX,
+            ),
             (GROUP_OFFSETS, highest(|group| group.offsets().len()), GROUP_OFFSETS_MAX),
             (MEMBER_BYTES, Table::member_bytes(all).used(), groups::classic::COORDINATOR_MAX_BYTES),
             (OFFSETS_BYTES, offsets_bytes, config.groups.offsets_bytes.get()),

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The maximum number of moves in a list.
+/// The maximum number of moves in a shortened list.
 const LISTED_MAX: usize = 1000;
 
 fn cause(reason: MoveReason) -> MoveCause {
@@ -86,7 +86,7 @@ impl MoveDescription {
 /// The moves of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveList {
-    /// At most 1,000: those that are copying, then the blocked ones, then the others.
+    /// Those that are copying, then the blocked ones, then the others.
     pub moves: Vec<MoveDescription>,
     /// The number of moves, including those that are not listed.
     pub total: u64,
@@ -94,6 +94,15 @@ pub struct MoveList {
     pub remaining_bytes: u64,
     /// The balancer's settings.
     pub balancer: BalancerStatus,
+}
+
+impl MoveList {
+    /// Keeps the first 1,000 moves, for a reader that also receives their total.
+    #[must_use]
+    pub fn shortened(mut self) -> Self {
+        self.moves.truncate(LISTED_MAX);
+        self
+    }
 }
 
 impl MembershipManager {
@@ -132,7 +141,6 @@ impl MembershipManager {
             let is_blocked = layout.blocker(described.shard).is_some();
             (described.bytes_per_second == 0, !is_blocked, described.waiting.is_some())
         });
-        moves.truncate(LISTED_MAX);
         Ok(MoveList { moves, total, remaining_bytes, balancer: self.balancer_status() })
     }
 }

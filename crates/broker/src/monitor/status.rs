@@ -57,8 +57,11 @@ impl Monitor {
             .layout()
             .and_then(|layout| admin.membership.describe_nodes(&layout, &inputs.reports));
         let health = health::evaluate(admin, &Context::administrator(), &inputs);
-        let status =
-            Arc::new(ClusterStatus { health, nodes, moves: admin.membership.describe_moves(&loads) });
+        let status = Arc::new(ClusterStatus {
+            health,
+            nodes,
+            moves: admin.membership.describe_moves(&loads).map(|list| list.shortened()),
+        });
         LoadedStatus { status, inputs }
     }
 }

@@ -8,7 +8,7 @@ use crate::fetch::{self, FetchedBatch, Reader};
 use crate::memory::{IfFull, Stage};
 use flotilla_machine::queue::{Settings, filter_hash};
 use flotilla_raft::Shard;
-use flotilla_types::{Offset, ShardId, TimestampMs};
+use flotilla_types::{Offset, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -122,12 +122,5 @@ impl LogReader {
         let appended = self.reader.append_time_of(shard.id(), offset, end).await?;
         let age = self.core.clock.wall().saturating_sub(appended);
         Some(Duration::from_millis(age.max(0).unsigned_abs()))
-    }
-
-    /// The first record that was appended after a time, or the end of the log.
-    pub(super) async fn offset_after(&self, shard: &Shard, time: TimestampMs) -> Result<Offset, Error> {
-        // Records that are appended during the search must not be skipped.
-        let end = shard.progress().high_watermark;
-        Ok(self.reader.offset_at(shard.id(), time.saturating_add(1)).await?.map_or(end, |(offset, _)| offset))
     }
 }

@@ -8,27 +8,33 @@
 
 mod batches;
 pub(crate) mod configs;
+pub(crate) mod departure;
 mod members;
 mod session;
+mod settlements;
+mod size;
 
 pub use configs::{GroupConfig, GroupConfigEdit};
 pub use members::{AssignedTopic, HeartbeatError, ShareHeartbeat, ShareHeartbeatResponse, ShareMember};
 pub use session::{AckBatch, Acquired, SharePartition, ShareSession};
+pub(crate) use size::partitions_max;
 
 use super::QueueManager;
 use super::manager::registry::Edit;
+use super::manager::routing::CONCURRENCY;
 use super::types::error::Error;
 use super::types::names::check_group;
 use crate::context::Context;
 use crate::forward::RequestError;
 use flotilla_types::{FeatureLevel, GroupId, Permission, Resource, TimestampMs, TopicName};
+use futures::StreamExt;
 use members::Members;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The interval at which members are checked for expiry.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which members expire, and the leases of those that have left end.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a heartbeat waits for the partitions of a new topic.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -52,11 +58,12 @@ impl ShareGroups {
     ) -> Result<ShareHeartbeatResponse, HeartbeatError> {
         let (queues, group) = (&self.queues, request.group.clone());
         self.check_coordinator(&group)?;
-        let clock = &queues.clock;
+        let (clock, timing) = (&queues.clock, configs::Timing::of(queues, &group));
         let renewed = self.members.lock().renew(
             &request,
             &context.client,
             (clock.monotonic(), clock.wall()),
+            timing,
             &queues.reserve(),
         )?;
         let Some(renewed) = renewed else { return Ok(ShareHeartbeatResponse::left()) };
@@ -78,7 +85,7 @@ impl ShareGroups {
                 }
             }
         }
-        self.members.lock().assign(&request, assigned)
+        self.members.lock().assign(&request, assigned, timing.heartbeat_interval)
     }
 
     /// The group's epoch and its members.
@@ -137,7 +144,16 @@ impl ShareGroups {
     pub async fn run_expiry(self: Arc<Self>) {
         loop {
             tokio::time::sleep(EXPIRY_INTERVAL).await;
-            self.members.lock().expire(self.queues.clock.monotonic());
+            let departures = {
+                let mut members = self.members.lock();
+                members.expire(self.queues.clock.monotonic(), |group| self.check_coordinator(group).is_ok());
+                members.take_departures()
+            };
+            if self.queues.has_level(FeatureLevel::V0_4) {
+                let attempts = futures::stream::iter(departures).map(|left| left.end_leases(&self.queues));
+                let pending: Vec<_> = attempts.buffered(CONCURRENCY).collect().await;
+                self.members.lock().add_departures(pending.into_iter().flatten());
+            }
         }
     }
 

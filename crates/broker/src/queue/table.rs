@@ -9,6 +9,7 @@
 //! 4. The replicated outcome of a delivery is applied with [`Table::settled`] or [`Table::returned`].
 
 mod breakers;
+mod isolation;
 mod keys;
 mod leases;
 mod legacy;
@@ -36,6 +37,7 @@ use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use lines::Lines;
 use split::{Lane, Split};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::num::NonZeroU16;
 
 /// Identifies a lease holder: the hash of a worker's member id, or a random number.
 pub(super) type Holder = u64;
@@ -48,8 +50,6 @@ pub(super) const NO_STREAM: Holder = 0;
 
 /// The default of a table's window: twice the largest delivery.
 pub(super) const WINDOW: usize = 2_048;
-/// The default of `isolate_after`. A record that is delivered alone cannot fail others by crashing its worker.
-const ISOLATE_AFTER: u32 = 3;
 
 /// A worker's exclusive, time-limited hold on a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,26 +81,22 @@ enum State {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// A copy of the replicated state, like the next five fields.
+    /// A copy of the replicated state, like the next six fields.
     since: LogIndex,
     failures: u32,
     crashes: u32,
+    was_released_in_batch: bool,
     returns: u32,
     ready_at: TimestampMs,
     is_replayed: bool,
+    /// The size of its last delivery that `batch_limit` did not reduce, if this table made it.
+    batch: Option<NonZeroU16>,
     fields: Fields,
     /// Whether the record has been scanned and matches the filter. If not, it is removed when its lease ends.
     is_seen: bool,
     /// When it first became ready for the canary; 0 until then.
     offered_at: TimestampMs,
     state: State,
-}
-
-/// The failures after which a record is dead-lettered, and the crashes after which it is delivered alone.
-#[derive(Clone, Copy, Debug)]
-struct Limits {
-    attempts: u32,
-    crashes: u32,
 }
 
 /// The state that an earlier leader left behind.
@@ -258,11 +254,6 @@ impl Table {
         &self.settings
     }
 
-    fn limits(&self) -> Limits {
-        let attempts = self.settings.max_attempts(self.policy.max_deliveries);
-        Limits { attempts, crashes: self.settings.isolate_after.unwrap_or(ISOLATE_AFTER) }
-    }
-
     pub fn with_window(self, window: usize) -> Self {
         Self { window, ..self }
     }
@@ -398,6 +389,8 @@ impl Table {
             since,
             failures,
             crashes: record.crashes(),
+            was_released_in_batch: record.was_released_in_batch(),
+            batch: None,
             returns,
             ready_at,
             is_replayed,
@@ -580,7 +573,7 @@ impl Table {
         }
         let Record { since, failures, returns, ready_at, .. } = *record;
         (entry.since, entry.failures, entry.returns, entry.ready_at) = (since, failures, returns, ready_at);
-        entry.crashes = record.crashes();
+        (entry.crashes, entry.was_released_in_batch) = (record.crashes(), record.was_released_in_batch());
         entry.fields.deliver_at = due_of(record).or(entry.fields.deliver_at);
         // End the lease first, so that the record no longer counts as the leased one of its key.
         self.set(offset, State::Blocked);
@@ -688,11 +681,6 @@ impl Entry {
 
     fn is_expired(&self, now: TimestampMs) -> bool {
         self.fields.expire_at.is_some_and(|at| at <= now)
-    }
-
-    /// Whether it must be delivered alone. After any crash, this includes its last attempt.
-    const fn goes_alone(&self, Limits { attempts, crashes }: Limits) -> bool {
-        self.crashes >= crashes || (self.crashes > 0 && self.failures + 1 >= attempts)
     }
 }
 

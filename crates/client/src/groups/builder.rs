@@ -138,7 +138,7 @@ impl GroupBuilder {
         name::check_id(&self.group).map_err(|error| invalid("group id", &error))?;
         check(&self.subscription)?;
         if let Some(instance) = &self.options.instance_id {
-            name::check_id(instance).map_err(|error| invalid("instance id", &error))?;
+            flotilla_types::InstanceId::new(instance).map_err(|error| invalid("instance id", &error))?;
         }
         let texts = [&self.options.assignor, &self.options.rack_id, &self.options.client_id];
         if let Some(text) = texts.into_iter().find(|text| text.len() > TEXT_MAX) {

@@ -1,15 +1,27 @@
-//! ApiVersions: reports the table of APIs.
+//! ApiVersions: reports the table of APIs, and the features.
 
 use super::{APIS, Api};
 use crate::call::{Call, Handler, Reply};
 use crate::errors::{Code, Error};
 use crate::guard::Kind::Text;
 use crate::guard::{Field, field};
-use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 
 pub(super) const LAYOUT: &[Field] =
     &[field("client_software_name", Text).since(3), field("client_software_version", Text).since(3)];
+
+/// The Kafka release whose behavior the listener follows, as the broker config `inter.broker.protocol.version`. Tools
+/// enable their functions by it, or by the level of `metadata.version`.
+pub(crate) const KAFKA_VERSION: &str = "4.3-IV0";
+/// The name and the level of each feature, and an API that it requires. `transaction.version` is absent, so that clients
+/// do not use KIP-890.
+const FEATURES: [(&str, i16, ApiKey); 3] = [
+    ("group.version", 1, ApiKey::ConsumerGroupHeartbeat),
+    ("metadata.version", 30, ApiKey::Metadata),
+    ("share.version", 1, ApiKey::ShareGroupHeartbeat),
+];
+const FEATURES_SINCE: i16 = 3;
 
 /// A request in an unknown version. The response has version 0, so that the client can choose another (KIP-511).
 pub(crate) struct UnsupportedApiVersions(pub i16);
@@ -40,5 +52,25 @@ fn supported(call: &Call<'_>) -> ApiVersionsResponse {
             .with_max_version(*api.versions.end())
     };
     let enabled = APIS.iter().filter(|api| call.service.broker.has_level(api.level));
-    ApiVersionsResponse::default().with_api_keys(enabled.map(advertise).collect())
+    let mut response = ApiVersionsResponse::default().with_api_keys(enabled.map(advertise).collect());
+    if call.version >= FEATURES_SINCE {
+        add_features(&mut response);
+    }
+    response
+}
+
+/// Each feature has one level, because older Java clients refuse a range that starts at 0.
+fn add_features(response: &mut ApiVersionsResponse) {
+    for (name, level, api) in FEATURES {
+        if response.api_keys.iter().any(|advertised| advertised.api_key == api as i16) {
+            let supported = SupportedFeatureKey::default().with_name(name.into());
+            response.supported_features.push(supported.with_min_version(level).with_max_version(level));
+            let finalized = FinalizedFeatureKey::default().with_name(name.into());
+            response
+                .finalized_features
+                .push(finalized.with_min_version_level(level).with_max_version_level(level));
+        }
+    }
+    // Features are only added, so their number orders the responses of different nodes.
+    response.finalized_features_epoch = response.finalized_features.len() as i64;
 }

@@ -118,7 +118,7 @@ fn select(
             .with_config_type(entry.value_type as i8)
             .with_synonyms(if request.include_synonyms { synonyms.collect() } else { Vec::new() })
             .with_documentation(
-                entry.documentation.filter(|_| request.include_documentation).map(StrBytes::from_static_str),
+                request.include_documentation.then(|| StrBytes::from_static_str(entry.documentation)),
             )
     });
     configs.collect()

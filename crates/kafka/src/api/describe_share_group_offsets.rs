@@ -57,8 +57,11 @@ async fn describe(call: &Call<'_>, request: &RequestedGroup) -> Result<Offsets, 
     for stats in
         broker.queue_stats(&call.context, &id, None).await.map_err(|error| share::group_error(&error))?
     {
-        let position =
-            stats.summary.map(|summary| (summary.start.get() as i64, summary.depth.total() as i64));
+        // Kafka has no offset before the first acknowledgement. That would hide the lag of a group that has not started.
+        let position = stats.summary.map(|summary| match summary.end.get() {
+            0 => UNKNOWN,
+            _ => (summary.start.get() as i64, summary.depth.total() as i64),
+        });
         let position = position.map_err(|failure| Scope::Read.failure(failure));
         known.entry(stats.topic.to_string()).or_default().insert(stats.partition.get() as i32, position);
     }

@@ -17,6 +17,7 @@ use kafka_protocol::messages::share_fetch_response::{
 };
 use kafka_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 pub(super) const LAYOUT: &[Field] = &[
     field("group_id", Text),
@@ -36,6 +37,9 @@ const TOPIC: &[Field] = &[field("topic_id", Fixed(16)), field("partitions", Stru
 const PARTITION: &[Field] =
     &[field("partition_index", Fixed(4)), field("acknowledgement_batches", Structs(ACKNOWLEDGEMENT_BATCH))];
 const FORGOTTEN_TOPIC: &[Field] = &[field("topic_id", Fixed(16)), field("partitions", Array(&Fixed(4)))];
+
+/// Clients open a refused session again without a backoff.
+const REFUSAL_DELAY: Duration = Duration::from_millis(500);
 
 struct ShareFetch {
     request: ShareFetchRequest,
@@ -104,14 +108,23 @@ impl ShareFetch {
         let mut slot = shared.lock().await;
         let session = Session::select(call, &mut slot, &identity).await?;
         let mut results: BTreeMap<Key, Fetched> = BTreeMap::new();
+        let mut partitions = BTreeSet::new();
         for (key, _) in &acknowledgements {
-            let added = share::partition(call, *key).and_then(|partition| {
-                session.inner.add(partition).map_err(|error| Scope::Read.error(&error))
-            });
-            results.entry(*key).or_default().acquired = added.err().map(Err);
+            let found = share::partition(call, *key).map(|partition| partitions.insert(partition));
+            results.entry(*key).or_default().acquired = found.err().map(Err);
         }
+        let added = session.inner.add(partitions);
         for (key, result) in session.acknowledge(call, acknowledgements, epoch == share::CLOSE).await {
             results.entry(key).or_default().acknowledged = Some(result);
+        }
+        if let Err(failure) = added {
+            // After the error of a single partition, the client would not add it again.
+            Session::close(&mut slot).await;
+            tokio::select! {
+                () = tokio::time::sleep(REFUSAL_DELAY) => {}
+                () = call.closing() => {}
+            }
+            return Err(Error { code: Code::ShareSessionLimitReached, failure: Box::new(failure) });
         }
         let forgotten = request
             .forgotten_topics_data

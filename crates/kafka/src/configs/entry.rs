@@ -19,5 +19,5 @@ pub(crate) struct Entry {
     pub value_type: Type,
     /// Names and values, in order of precedence.
     pub synonyms: Vec<(&'static str, String, Source)>,
-    pub documentation: Option<&'static str>,
+    pub documentation: &'static str,
 }

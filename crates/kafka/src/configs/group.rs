@@ -20,8 +20,16 @@ pub(crate) async fn describe(call: &Call<'_>, name: &str) -> Result<Vec<Entry>, 
             Some("enable") => Type::Boolean,
             _ => Type::String,
         };
-        let synonyms = vec![(config.name, config.value.clone(), source)];
-        Entry { name: config.name, value: config.value, source, value_type, synonyms, documentation: None }
+        let own = (!config.is_default).then(|| (config.name, config.value.clone(), source));
+        let synonyms = own.into_iter().chain([(config.name, config.default, Source::Default)]).collect();
+        Entry {
+            name: config.name,
+            value: config.value,
+            source,
+            value_type,
+            synonyms,
+            documentation: config.help,
+        }
     });
     Ok(entries.collect())
 }

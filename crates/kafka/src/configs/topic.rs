@@ -46,7 +46,7 @@ pub(crate) fn describe(settings: &TopicSettings, labels: &Labels, defaults: &Lab
             value,
             value_type: config.rule.value_type(),
             synonyms,
-            documentation: Some(config.documentation()),
+            documentation: config.documentation(),
         })
     });
     entries.collect()

@@ -202,10 +202,49 @@ async fn every_replica_describes_its_producers() {
     tokio::time::sleep(std::time::Duration::from_secs(5)).await;
     let topic = TopicRequest::default().with_name(name(TOPIC)).with_partition_indexes(vec![0]);
     let (request, mut codes) = (DescribeProducersRequest::default().with_topics(vec![topic]), Vec::new());
-    for broker in cluster.brokers() {
+    let (leader, _) = cluster.broker(NodeId(1)).routes().topics[TOPIC].partitions[0].leader.unwrap();
+    let mut producer = Client::connect(service(cluster.broker(leader)).await, testing::context());
+    let init = kafka_protocol::messages::InitProducerIdRequest::default().with_transactional_id(None);
+    let id = producer.call(4, &init).await.producer_id.0;
+    for (sequence, broker) in (0..).zip(cluster.brokers()) {
         let mut client = Client::connect(service(broker).await, testing::context());
-        codes.push(client.call(0, &request).await.topics[0].partitions[0].error_code);
+        let batch = super::batch_of(&[(0, "a")], Some((id, sequence)));
+        assert_eq!(producer.produce(&produce_request(0, batch)).await.0, 0);
+        let described = client.call(0, &request).await.topics.remove(0).partitions.remove(0);
+        let sequences: Vec<_> = described.active_producers.iter().map(|of| of.last_sequence).collect();
+        assert_eq!(sequences, (described.error_code == 0).then_some(sequence).as_slice());
+        codes.push(described.error_code);
     }
     codes.sort_unstable();
     assert_eq!(codes, [0, 0, 0, 6]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tools_find_the_version_and_the_documentation_of_every_config() {
+    let (_node, mut client) = start_latest().await;
+    for version in 3..=4 {
+        let response = client.call(version, &kafka_protocol::messages::ApiVersionsRequest::default()).await;
+        let finalized: Vec<_> =
+            response.finalized_features.iter().map(|of| (of.name.as_str(), of.max_version_level)).collect();
+        assert_eq!(finalized, [("group.version", 1), ("metadata.version", 30), ("share.version", 1)]);
+        assert!(
+            response.finalized_features_epoch >= 0
+                && response.supported_features.iter().all(|of| of.min_version > 0)
+        );
+    }
+    let mut values = std::collections::BTreeMap::new();
+    for (kind, name) in [(2, TOPIC), (4, "1"), (32, "workers")] {
+        let described = client
+            .call(4, &admin::describe(kind, name).with_include_documentation(true))
+            .await
+            .results
+            .remove(0);
+        assert!(described.configs.len() > 10, "{described:?}");
+        for config in described.configs {
+            assert!(config.documentation.is_some_and(|text| !text.is_empty()), "{:?}", config.name);
+            values.insert(config.name.to_string(), config.value.unwrap().to_string());
+        }
+    }
+    assert_eq!(values["inter.broker.protocol.version"], "4.3-IV0");
+    assert!(values.contains_key("broker.rack"));
 }

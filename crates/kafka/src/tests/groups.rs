@@ -374,7 +374,7 @@ async fn invalid_ids_and_other_coordinators_are_rejected() {
     let other = cluster.another(&flotilla_types::GroupId::new(GROUP).unwrap()).await;
     let mut client = Client::connect(service(cluster.broker(other)).await, testing::context());
     cluster.broker(other).create_topic(&testing::context(), testing::create(TOPIC)).await.unwrap();
-    for (group, code) in [(GROUP, 16), ("", 24), ("a\nb", 24), ("g".repeat(250).as_str(), 24)] {
+    for (group, code) in [(GROUP, 16), ("", 24), ("a\nb", 24), ("g".repeat(1_025).as_str(), 24)] {
         assert_rejected(&mut client, group, code).await;
     }
 }

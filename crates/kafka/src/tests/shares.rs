@@ -1,7 +1,11 @@
 //! Share groups: membership, sessions, acknowledgements, configs and offsets.
 
+mod configs;
+mod departure;
 mod effects;
+mod isolation;
 mod lifecycle;
+mod size;
 
 use super::access::Row;
 use super::*;
@@ -52,7 +56,7 @@ fn group_id() -> GroupId {
     GroupId::new(GROUP).unwrap()
 }
 
-fn heartbeat(epoch: i32) -> ShareGroupHeartbeatRequest {
+pub(super) fn heartbeat(epoch: i32) -> ShareGroupHeartbeatRequest {
     ShareGroupHeartbeatRequest::default()
         .with_group_id(groups::id(GROUP))
         .with_member_id("member".into())
@@ -236,6 +240,18 @@ impl Consumer {
         let request = self.next(acks);
         read(&self.client.call(1, &request).await)
     }
+
+    /// Sends version 2 with the flag of a renewal.
+    async fn renew(&mut self, offset: i64) -> ShareFetchResponse {
+        let request =
+            self.next(&[(offset, offset, &[RENEW])]).with_max_wait_ms(30_000).with_batch_size(0x7777_7777);
+        let mut frame = encode_request(1, 99, &request);
+        frame[3] = 2;
+        let end = frame.windows(4).position(|bytes| bytes == [0x77; 4]).unwrap() + 4;
+        frame.splice(end..end, [1, 1]);
+        self.client.write_frame(&frame).await;
+        self.client.receive::<ShareFetchRequest>(1, 99).await
+    }
 }
 
 /// Also checks that the records are exactly the acquired ones, in order.
@@ -356,30 +372,6 @@ async fn a_session_that_ends_counts_an_attempt_as_its_group_selects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_makes_its_consumer_close_reaches_the_limit_without_its_neighbors() {
-    let mut consumer = Consumer::from_start().await;
-    let (mut counts, mut accepted) = (Vec::new(), Vec::new());
-    for _ in 0..15 {
-        consumer.epoch = 0;
-        let mut acks: Vec<Ack<'_>> = Vec::new();
-        for (offset, count) in consumer.fetch(&[]).await.1 {
-            if offset == 0 {
-                counts.push(count);
-                break;
-            }
-            accepted.push(offset);
-            acks.push((offset, offset, &[ACCEPT]));
-        }
-        assert_eq!(
-            read(&consumer.client.call(1, &share_fetch(consumer.topic, -1, &acks)).await),
-            (0, vec![])
-        );
-    }
-    accepted.sort_unstable();
-    assert_eq!((counts, accepted), (vec![1, 2, 3, 4, 5], vec![1, 2, 3, 4]));
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_session_keeps_its_leases_when_the_client_authenticates_again() {
     let mut consumer = Consumer::from_start().await;
     let broker = &consumer.node.broker;
@@ -405,13 +397,7 @@ async fn version_2_renews_a_lease_without_waiting() {
     let mut consumer = Consumer::join(&[EARLIEST, ("share.record.lock.duration.ms", "4000")]).await;
     consumer.fetch(&[]).await;
     sleep(3 * SECOND).await;
-    let request = consumer.next(&[(0, 0, &[RENEW])]).with_max_wait_ms(30_000).with_batch_size(0x7777_7777);
-    let mut frame = encode_request(1, 99, &request);
-    frame[3] = 2;
-    let end = frame.windows(4).position(|bytes| bytes == [0x77; 4]).unwrap() + 4;
-    frame.splice(end..end, [1, 1]);
-    consumer.client.write_frame(&frame).await;
-    let response = consumer.client.receive::<ShareFetchRequest>(1, 99).await;
+    let response = consumer.renew(0).await;
     assert_eq!((read(&response), response.acquisition_lock_timeout_ms), ((0, vec![]), 4_000));
     sleep(2 * SECOND).await;
     assert_eq!(consumer.fetch(&[(0, 0, &[ACCEPT])]).await.0, 0);
@@ -445,30 +431,6 @@ async fn a_null_header_value_stays_null() {
     let mut records =
         consumer.client.call(1, &request).await.responses.remove(0).partitions.remove(0).records.unwrap();
     assert_eq!(RecordBatchDecoder::decode(&mut records).unwrap().records[0].headers, record.headers);
-}
-
-#[tokio::test(start_paused = true)]
-async fn configs_are_validated_and_read_back() {
-    let mut consumer = Consumer::join(&[("share.delivery.count.limit", "7")]).await;
-    for (key, value) in [
-        ("share.delivery.count.limit", "0"),
-        ("share.isolation.level", "read_uncommitted"),
-        ("share.retention.hold.enable", "yes"),
-        ("errors.deadletterqueue.enable", ""),
-        ("share.unknown", "1"),
-    ] {
-        assert_eq!(configure(&mut consumer.client, key, value).await, 40, "{key}");
-    }
-    for (key, value) in [
-        ("share.delivery.count.limit", "7"),
-        ("share.release.backoff.mode", "off"),
-        ("share.retention.hold.enable", "false"),
-        ("errors.deadletterqueue.enable", "false"),
-    ] {
-        assert_eq!(config_value(&mut consumer.client, key).await, value, "{key}");
-    }
-    let group = consumer.node.broker.get_queue_group(&testing::context(), &group_id()).await;
-    assert_eq!(group.unwrap().unwrap().policy.max_deliveries, 7);
 }
 
 #[tokio::test(start_paused = true)]

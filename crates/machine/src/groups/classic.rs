@@ -21,6 +21,7 @@ mod response;
 mod rows;
 mod state;
 
+pub(super) use consumer::encode_stored_assignment;
 pub use consumer::{CONSUMER, encode_assignment, encode_subscription};
 pub use limits::{COORDINATOR_MAX_BYTES, GROUP_MAX_BYTES, MEMBER_MAX_BYTES, PROTOCOLS_MAX, SYNC_MAX_BYTES};
 pub use request::{Commit, Identity, Join, JoinAs, PendingCommit, Request, SyncGroup, Ticket, Timeout};

@@ -265,6 +265,6 @@ impl Groups {
             .filter_map(|(topic, partition)| Some((self.topics.name(topic)?.clone(), partition)))
             .collect();
         partitions.sort();
-        classic::encode_assignment(&partitions)
+        classic::encode_stored_assignment(&partitions)
     }
 }

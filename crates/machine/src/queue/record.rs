@@ -1,6 +1,6 @@
 //! What is replicated of a record that is not settled and came back, or is on its way to the dead letters.
 
-use super::Details;
+use super::{CONSUMER_RELEASED, Details};
 use crate::encoding::{Bad, Field, Reader, Variants, fields};
 use flotilla_types::{LogIndex, TimestampMs};
 use std::sync::Arc;
@@ -42,6 +42,11 @@ impl Record {
     /// See [`Details::crashes`]. Without details, any failure may have been one.
     pub fn crashes(&self) -> u32 {
         self.details.as_ref().map_or(self.failures, |details| details.crashes)
+    }
+
+    /// Whether its last attempt ended with [`CONSUMER_RELEASED`].
+    pub fn was_released_in_batch(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.last_error == CONSUMER_RELEASED)
     }
 
     /// See [`Details::is_cancelled`].

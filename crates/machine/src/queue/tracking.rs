@@ -11,6 +11,8 @@ pub const LEASE_EXPIRED: &str = "lease expired";
 pub const CONNECTION_LOST: &str = "the connection of the share consumer was lost";
 /// The reason of an attempt whose share consumer closed.
 pub const CONSUMER_CLOSED: &str = "the share consumer closed without an acknowledgement";
+/// The reason of a share consumer's `RELEASE`, which may be meant for another record of the same poll.
+pub const CONSUMER_RELEASED: &str = "the share consumer released the record";
 
 /// Whether an attempt with this reason ended without a result from its worker.
 pub fn is_crash(reason: &str) -> bool {

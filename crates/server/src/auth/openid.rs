@@ -93,15 +93,15 @@ impl Provider {
         settings: &Openid,
         clock: Arc<dyn Clock>,
     ) -> Result<Option<Arc<Self>>, (&'static str, String)> {
-        let needed = [
-            ("auth.openid.issuer", settings.issuer.is_empty()),
-            ("auth.openid.audience", settings.audience.is_empty()),
-        ];
-        if settings.keys.is_empty() && needed.iter().all(|(_, is_missing)| *is_missing) {
+        if [&settings.keys, &settings.issuer, &settings.audience].iter().all(|value| value.is_empty()) {
             return Ok(None);
         }
-        let claim = ("auth.openid.principal_claim", settings.principal_claim.is_empty());
-        if let Some((key, _)) = needed.into_iter().chain([claim]).find(|(_, is_missing)| *is_missing) {
+        let needed = [
+            ("auth.openid.issuer", settings.issuer.is_empty()),
+            ("auth.openid.audience", settings.audience.is_empty() && settings.require_audience),
+            ("auth.openid.principal_claim", settings.principal_claim.is_empty()),
+        ];
+        if let Some((key, _)) = needed.into_iter().find(|(_, is_missing)| *is_missing) {
             return Err((key, "not set, but required for OpenID tokens".to_owned()));
         }
         signatures::install();
@@ -200,9 +200,11 @@ impl Provider {
             ErrorKind::InvalidAudience => {
                 refused("audience", "has the wrong audience", format!("aud does not contain {audience}"))
             }
-            ErrorKind::MissingRequiredClaim(claim) if claim == "aud" => {
-                refused("malformed", "has no aud claim", format!("expected {audience}"))
-            }
+            ErrorKind::MissingRequiredClaim(claim) if claim == "aud" => refused(
+                "malformed",
+                "has no aud claim",
+                format!("expected {audience}; see auth.openid.require_audience"),
+            ),
             ErrorKind::Base64(_) => refused("malformed", "is truncated or altered", sanitize(error)),
             _ => refused("malformed", "has a missing claim or a claim of the wrong type", sanitize(error)),
         }

@@ -3,10 +3,10 @@
 use super::error::{InvalidConfig, invalid};
 use super::file::LISTENERS;
 use super::kafka::listeners;
-use super::listener_settings::{Anonymous, ListenerSettings, ListenerTls};
+use super::listener_settings::{Anonymous, Credential, ListenerSettings, ListenerTls};
 use super::{Auth, AuthMode, Config};
 use flotilla_tls::{NodeTls, Part, Require};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -15,6 +15,8 @@ use std::sync::Arc;
 pub(crate) struct ListenerSecurity {
     /// As in `listen.kafka`. Empty for the default listener.
     pub name: String,
+    /// `None` if it accepts all.
+    credentials: Option<BTreeSet<Credential>>,
     pub anonymous: Anonymous,
     /// `None` without TLS.
     pub require: Option<Require>,
@@ -33,6 +35,23 @@ impl ListenerSecurity {
     /// Whether a client without any credential has full access.
     pub fn is_open(&self) -> bool {
         self.anonymous == Anonymous::Allow && self.require != Some(Require::Certificate)
+    }
+
+    /// Whether a client certificate identifies a client that does not log in.
+    pub fn accepts_certificates(&self) -> bool {
+        self.accepts(Credential::Certificate.name())
+    }
+
+    /// Whether it accepts the credential or the SASL mechanism with this name.
+    pub fn accepts(&self, name: &str) -> bool {
+        self.credentials
+            .as_ref()
+            .is_none_or(|listed| listed.iter().any(|one| one.name().eq_ignore_ascii_case(name)))
+    }
+
+    /// Empty if it accepts all.
+    fn credential_names(&self) -> String {
+        self.credentials.iter().flatten().map(|credential| credential.name()).collect::<Vec<_>>().join(",")
     }
 
     pub fn open_files(&self) -> Result<Option<Arc<NodeTls>>, InvalidConfig> {
@@ -64,7 +83,14 @@ impl fmt::Display for ListenerSecurity {
             Some(Require::Tls) => "required",
             Some(Require::Certificate) => "mutual",
         };
-        write!(f, "Kafka listener {} {access} (TLS is {tls})", table_name(&self.name))
+        let only =
+            self.credentials.as_ref().map(|_| format!(", credentials are {}", self.credential_names()));
+        write!(
+            f,
+            "Kafka listener {} {access} (TLS is {tls}{})",
+            table_name(&self.name),
+            only.unwrap_or_default()
+        )
     }
 }
 
@@ -91,9 +117,15 @@ impl Config {
             Some(ListenerTls::Required) => Some(Require::Tls),
             Some(ListenerTls::Mutual) => Some(Require::Certificate),
         };
-        let anonymous = own.anonymous.unwrap_or(self.auth.mode.anonymous());
+        let default = match own.credentials.as_ref().map(|listed| listed.contains(&Credential::Anonymous)) {
+            Some(false) => Anonymous::Refuse,
+            Some(true) if self.auth.mode == AuthMode::Required => Anonymous::Acls,
+            _ => self.auth.mode.anonymous(),
+        };
+        let anonymous = own.anonymous.unwrap_or(default);
         ListenerSecurity {
             name: name.to_owned(),
+            credentials: own.credentials,
             anonymous,
             require,
             files: (files != self.tls).then_some(files),
@@ -110,6 +142,7 @@ impl Config {
             let own = self.kafka.listeners.get(&table_name(&listener.name)).cloned().unwrap_or_default();
             let (anonymous, tls) =
                 (own.anonymous.map(|to| format!("{to:?}")), own.tls.map(|to| format!("{to:?}")));
+            values.insert(listener.key("credentials"), listener.credential_names());
             for (setting, value) in [("anonymous", anonymous), ("tls", tls)] {
                 values.insert(listener.key(setting), value.unwrap_or_default().to_lowercase());
             }
@@ -169,6 +202,7 @@ impl Config {
         let is_mutual = listener.require == Some(Require::Certificate);
         let [certificate, key, ca] =
             [&own.certificate, &own.key, &own.ca].map(|file| !file.as_os_str().is_empty());
+        let lists = |credential| own.credentials.as_ref().map(|listed| listed.contains(&credential));
         Some(if certificate != key {
             (if key { "certificate" } else { "key" }, "not set, but certificate and key must be set together")
         } else if own.tls == Some(ListenerTls::Off) && (certificate || ca) {
@@ -177,7 +211,18 @@ impl Config {
             ("certificate", "not set, but TLS requires it or tls.certificate")
         } else if is_mutual && !files.has_ca() {
             ("ca", "not set, but mutual TLS requires it or tls.ca")
-        } else if is_mutual && listener.anonymous == Anonymous::Acls {
+        } else if own.credentials.as_ref().is_some_and(BTreeSet::is_empty) {
+            (
+                "credentials",
+                "empty, so no client could connect; list the accepted ones, or remove the setting",
+            )
+        } else if lists(Credential::Anonymous) == Some(listener.anonymous == Anonymous::Refuse) {
+            ("anonymous", "contradicts credentials; list \"anonymous\" there only with \"acls\" or \"allow\"")
+        } else if lists(Credential::Certificate) == Some(true)
+            && (listener.require.is_none() || !files.has_ca())
+        {
+            ("credentials", "has \"certificate\", which requires TLS, and ca or tls.ca")
+        } else if is_mutual && listener.anonymous == Anonymous::Acls && listener.accepts_certificates() {
             ("anonymous", "mutual TLS admits no anonymous client; use \"refuse\", or set tls = \"required\"")
         } else {
             return None;
@@ -216,7 +261,21 @@ mod tests {
         assert_eq!(found, [Anonymous::Acls, Anonymous::Refuse, Anonymous::Allow, Anonymous::Allow]);
         assert_eq!(config.differing_keys(&read("", None).unwrap()), ["kafka.listeners"]);
         assert!(config.to_toml().contains("[kafka.listeners.out_1]"));
-        assert!(read("", Some("OUT_1__ANONYMUS")).unwrap_err().contains("NAME has anonymous, tls"));
+        assert!(
+            read("", Some("OUT_1__ANONYMUS")).unwrap_err().contains("NAME has credentials, anonymous, tls")
+        );
+    }
+
+    #[test]
+    fn credentials_are_a_list_or_a_string_in_any_case() {
+        for (value, names, anonymous) in [
+            ("['SCRAM-SHA-512', 'Plain']", "plain,scram-sha-512", Anonymous::Refuse),
+            ("'OAUTHBEARER, anonymous'", "anonymous,oauthbearer", Anonymous::Allow),
+        ] {
+            let config = read(&format!("default.credentials = {value}"), None).unwrap();
+            assert_eq!(config.listener_security("").anonymous, anonymous, "{value}");
+            assert_eq!(config.shared_settings()["kafka.listeners.default.credentials"], names);
+        }
     }
 
     #[test]
@@ -227,6 +286,11 @@ mod tests {
             ("anonymous = 'refuse'", "is not a setting"),
             ("'a[0]'.tls = 'off'", "is not a setting"),
             ("default.anonymous = false", "`refuse`, `acls`, `allow`"),
+            ("default.credentials = []", "default.credentials: empty"),
+            ("default.credentials = ['gssapi']", "`plain`, `scram-sha-256`"),
+            ("default.credentials = ['certificate']", "requires TLS"),
+            ("default = { credentials = ['plain'], anonymous = 'allow' }", "contradicts"),
+            ("default = { credentials = ['anonymous'], anonymous = 'refuse' }", "contradicts"),
             ("default.tls = 'required'", "default.certificate: not set"),
             ("default.ca = 'c'", "default.certificate: not set"),
             ("default.certificate = 'a'", "default.key: not set"),

@@ -69,7 +69,7 @@ const PATHS: [&str; 16] = [
 ];
 
 /// The settings of a Kafka listener.
-const LISTENER_WORDS: [&str; 2] = ["anonymous", "tls"];
+const LISTENER_WORDS: [&str; 3] = ["credentials", "anonymous", "tls"];
 const LISTENER_PATHS: [&str; 3] = ["certificate", "key", "ca"];
 
 /// Variables with our prefix that are not the node's settings: the server's own options, the service unit's, the command
@@ -114,7 +114,8 @@ pub fn load(
     for (key, given) in &mut explicit {
         let of_listener = listener_key(key).map_or("", |(_, setting)| setting);
         if WORDS.contains(&key.as_str()) || LISTENER_WORDS.contains(&of_listener) {
-            given.value = lowercase(&given.value);
+            let is_list = of_listener == "credentials";
+            given.value = lowercase(&if is_list { list(given.value.clone()) } else { given.value.clone() });
         } else if PATHS.contains(&key.as_str()) || LISTENER_PATHS.contains(&of_listener) {
             given.value = whole_path(&given.value, home.as_deref())
                 .map_err(|why| LoadError::Read(given.refused(why)))?;
@@ -150,7 +151,7 @@ fn layer(mut settings: Vec<Given>) -> Result<Layer, LoadError> {
         let Some(default) = default else { return Err(LoadError::Read(unknown(setting, &DEFAULTS))) };
         let value = setting.value.clone();
         setting.value = if matches!(setting.key.as_str(), "join" | "listen.web_hosts") {
-            address_list(value)
+            list(value)
         } else {
             fitted(value, default)
         };
@@ -215,11 +216,11 @@ fn fitted(value: Value, default: &Value) -> Value {
 }
 
 /// Splits a string at commas, because variables and `--set` have no lists.
-fn address_list(value: Value) -> Value {
-    let trim = |address: &str| Value::String(address.trim().to_owned());
+fn list(value: Value) -> Value {
+    let trim = |item: &str| Value::String(item.trim().to_owned());
     match value {
         Value::String(text) => {
-            Value::Array(text.split(',').filter(|address| !address.trim().is_empty()).map(trim).collect())
+            Value::Array(text.split(',').filter(|item| !item.trim().is_empty()).map(trim).collect())
         }
         Value::Array(items) => {
             Value::Array(items.iter().map(|item| item.as_str().map_or_else(|| item.clone(), trim)).collect())
@@ -244,7 +245,11 @@ fn fitted_node(node: Value) -> Value {
 }
 
 fn lowercase(value: &Value) -> Value {
-    value.as_str().map_or_else(|| value.clone(), |word| Value::String(word.to_lowercase()))
+    match value {
+        Value::String(word) => Value::String(word.to_lowercase()),
+        Value::Array(words) => Value::Array(words.iter().map(lowercase).collect()),
+        other => other.clone(),
+    }
 }
 
 /// A path as a shell would take it, as far as that goes without one.

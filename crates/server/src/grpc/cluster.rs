@@ -149,7 +149,9 @@ impl Cluster for Api {
         request: Request<v1::ListMovesRequest>,
     ) -> Result<Response<v1::ListMovesResponse>, Status> {
         let context = self.calls.context(&request);
-        let work = async { self.broker.list_moves(&context).await.map(balancer::list_to_wire) };
+        let work = async {
+            self.broker.list_moves(&context).await.map(|list| balancer::list_to_wire(list.shortened()))
+        };
         self.calls.unary("ListMoves", &context, Changes::Nothing, work).await
     }
 

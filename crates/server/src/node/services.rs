@@ -182,7 +182,7 @@ pub(super) fn serve_kafka(
                 ends_with_certificate: !security.is_open(),
                 ..settings.clone()
             },
-            authenticator: authenticator.map(|shared| shared.for_listener(security.anonymous)),
+            authenticator: authenticator.map(|shared| shared.for_listener(&security)),
             security,
         });
     }

@@ -121,6 +121,9 @@ pub fn walk_within(
         if record.key.is_none() {
             visit.missing_key(index);
         }
+        if records.headers().len() > limits::RECORD_MAX_HEADERS {
+            visit.many_headers(index);
+        }
         max_timestamp = max_timestamp.max(record.timestamp);
         min_timestamp = min_timestamp.into_iter().chain(record.timestamp).min();
         let mut id = None;

@@ -30,7 +30,7 @@ INVALID: list[tuple[str, dict[str, Any], str]] = [
     ("producer", {"batch_bytes": 1}, "1024 to 8388608"),
     ("send", {"topic": "a b"}, "'a b'.*249"),
     ("consumer", {"group": "a\nb"}, "without control characters"),
-    ("work", {"group": "é" * 125}, "249 bytes"),
+    ("work", {"group": "é" * 513}, "1024 bytes"),
     ("send", {"topic": "missing"}, "create it first"),
     ("send", {"value": {"a": 1}}, "json.dumps"),
     ("send", {"value": bytes(64 << 20), "key": "k"}, "67108865.*67108864"),

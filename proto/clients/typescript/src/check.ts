@@ -62,8 +62,8 @@ export const name = rule(
 );
 const ID = /^[^\p{Cc}\p{Cs}\p{Bidi_Control}\u2028\u2029]+$/u;
 export const group = rule(
-  "a name of 1 to 249 bytes of UTF-8 without control characters",
-  (value) => typeof value === "string" && ID.test(value) && Buffer.byteLength(value) <= 249,
+  "a name of 1 to 1024 bytes of UTF-8 without control characters",
+  (value) => typeof value === "string" && ID.test(value) && Buffer.byteLength(value) <= 1024,
 );
 
 export function nullable(inner: Rule): Rule {

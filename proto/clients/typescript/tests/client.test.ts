@@ -45,7 +45,7 @@ test("an invalid argument fails with its value and the remedy", async (t) => {
     [client, "consumer", ["t"], /such as { group }/],
     [client, "consumer", [[], { group: "eu/é 1" }], /non-empty array/],
     [client, "consumer", ["t", { group: "a\nb" }], /without control characters/],
-    [client, "work", ["t", { ...worker, group: "é".repeat(125) }], /249 bytes/],
+    [client, "work", ["t", { ...worker, group: "é".repeat(513) }], /1024 bytes/],
     [client, "consumer", ["t", { group: "g", autoCommit: "false" }], /true or false/],
     [client, "work", ["t", worker.handler], /such as { group, handler }/],
     [client, "work", ["t", { group: "g" }], /handler undefined/],

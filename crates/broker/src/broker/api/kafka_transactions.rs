@@ -3,6 +3,8 @@
 use crate::broker::Broker;
 use crate::broker::needs::{topic, transactional_id};
 use crate::context::Context;
+use crate::fetch::Isolation;
+use crate::fetch::offsets::{Position, Query, Request};
 use crate::groups::OffsetCommit;
 use crate::groups::classic::{self, Identity};
 use crate::groups::commit::find;
@@ -11,11 +13,16 @@ use crate::routes::RouteError;
 use crate::transactions::kafka::{ActiveProducer, Error};
 use crate::transactions::lead::JoinTransaction;
 use crate::transactions::{Holder, Transaction};
+use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, FeatureLevel, GroupId, PartitionId, Permission, ProducerEpoch, ProducerId, Reason, Resource,
     ShardId, TopicId, TopicName, TransactionalId,
 };
+use std::time::Duration;
+
+/// How long a follower delays the description of its producers.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
 #[crate::operations]
 impl Broker {
@@ -161,13 +168,25 @@ impl Broker {
             Ok(located) => located.shard,
             Err(error @ RouteError::NotLeader { .. }) => {
                 let placed = routes.find(name, partition, None).ok();
-                placed
-                    .and_then(|(_, placed)| self.core.shard(placed.shard))
-                    .ok_or_else(|| error.describe())?
+                let replica = placed.and_then(|(_, placed)| self.core.shard(placed.shard));
+                let replica = replica.ok_or_else(|| error.describe())?;
+                // A replica that lags or has no leader reports what it has, as in Kafka.
+                _ = tokio::time::timeout(CATCH_UP_TIME, self.catch_up(&replica, name, partition)).await;
+                replica
             }
             Err(error) => return Err(error.describe()),
         };
         Ok(shard.read(|state| state.partition().map(ActiveProducer::list)).unwrap_or_default())
+    }
+
+    /// Waits until a follower has applied the batches that the leader has acknowledged.
+    async fn catch_up(&self, replica: &Shard, topic: &TopicName, partition: PartitionId) {
+        let queries = vec![Query { topic: topic.clone(), partition, position: Position::Latest }];
+        let found =
+            self.gateway.list_offsets(&Request { queries, isolation: Isolation::ReadUncommitted }).await;
+        if let Some(end) = found.first().and_then(|found| found.offset) {
+            _ = replica.watch_progress().wait_for(|progress| progress.high_watermark >= end).await;
+        }
     }
 
     /// A denial of the group has its own error code.

@@ -283,6 +283,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(queues, sample::<queue::delivery::cancelled::FindCancelled>(), &QUEUE).await;
     table.one_node::<queue::delivery::fairness::GetTenants>(queues).await;
     table.one_node::<queue::delivery::isolation::GetLoad>(queues).await;
+    table.one_node::<queue::share::departure::EndLeases>(queues).await;
     table.one_node::<queue::admin::list::GetUsed>(queues).await;
     table.one_node::<queue::delivery::priorities::GetPriorities>(queues).await;
     table.row(queues, sample::<queue::manager::legacy::changes::Configure>(), &QUEUE).await;

@@ -112,8 +112,8 @@ mod tests {
     use flotilla_machine::groups::classic::{encode_assignment, encode_subscription};
     use flotilla_types::TopicName;
 
-    const SUBSCRIPTION: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 0];
-    const ASSIGNMENT: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 7, 0, 0, 0, 0];
+    const SUBSCRIPTION: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 1, b't', 255, 255, 255, 255];
+    const ASSIGNMENT: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 7, 255, 255, 255, 255];
 
     #[test]
     fn encodes_version_zero() {

@@ -17,9 +17,6 @@ use flotilla_types::limits::NAME_MAX_LEN;
 use flotilla_types::{Failure, GroupEpoch, MemberId, Permission, Reason, Resource};
 use std::time::Duration;
 
-/// Heartbeats cannot be held, because commits wait behind them on the connection. A short interval keeps rebalances fast.
-const INTERVAL_MAX: Duration = Duration::from_secs(1);
-
 /// A heartbeat that is being processed.
 struct Call<'a> {
     groups: &'a GroupCoordinator,
@@ -91,7 +88,7 @@ impl Call<'_> {
     async fn join(&self) -> Result<HeartbeatResponse, groups::Error> {
         let client_id = sanitize(&self.request.client_id, NAME_MAX_LEN);
         let wanted = self.updated(Subscription { client_id, ..Subscription::default() });
-        check_subscription(&wanted)?;
+        self.check(&wanted)?;
         precheck(self.shard, |groups| groups.check_unfiltered(&self.key.group))?;
         let profile = self.profile(&wanted.pattern)?;
         let joined =
@@ -154,7 +151,7 @@ impl Call<'_> {
         let previous = as_request(member.subscription());
         let wanted = self.updated(previous.clone());
         if wanted != previous {
-            check_subscription(&wanted)?;
+            self.check(&wanted)?;
         }
         let (subscription, profile) = (self.groups.subscription(&wanted)?, self.profile(&wanted.pattern)?);
         if *member.subscription() == subscription && member.kafka() == Some(&profile) {
@@ -169,6 +166,16 @@ impl Call<'_> {
             now: self.groups.clock.wall(),
         };
         Ok(Some(Command::KafkaResubscribe(Box::new(request), profile)))
+    }
+
+    fn check(&self, wanted: &Subscription) -> Result<(), groups::Error> {
+        check_subscription(wanted)?;
+        if wanted.pattern.is_empty() {
+            return Ok(());
+        }
+        self.groups.local.check_matches(&wanted.pattern, &self.groups.routes(), |topic| {
+            self.groups.may(self.context, Permission::Describe, &Resource::topic(topic.as_str()))
+        })
     }
 
     /// Applies the fields that the request has.
@@ -240,7 +247,7 @@ impl Call<'_> {
     }
 
     fn response(&self, epoch: Option<GroupEpoch>, assignment: Option<Partitions>) -> HeartbeatResponse {
-        let interval = self.groups.config.groups.heartbeat_interval.min(INTERVAL_MAX);
+        let interval = self.groups.kafka_heartbeat_interval(&self.key.group);
         HeartbeatResponse { member: self.key.member.clone(), epoch, interval, assignment }
     }
 }

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::queue::QueueManager;
 use crate::queue::partition::QueuePartition;
 use crate::queue::partition::watch::Watch;
-use crate::queue::table::Lease;
+use crate::queue::table::{Holder, Lease};
 use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
@@ -172,8 +172,7 @@ impl Receiver {
             context: context.clone(),
             group,
             worker: Worker {
-                holder: member
-                    .map_or_else(|| manager.random.bits(), |member| xxh3_64(member.as_str().as_bytes())),
+                holder: member.map_or_else(|| manager.random.bits(), holder_of),
                 name: member.map_or_else(|| context.client.to_string(), ToString::to_string),
                 sequence: options.sequence,
                 is_share_consumer: false,
@@ -213,18 +212,20 @@ impl Receiver {
         self.context = context.requiring(&needs);
     }
 
-    /// Removes a partition. The worker's leases remain valid.
-    pub(in crate::queue) fn remove(&mut self, shard: ShardId) {
+    /// Removes partitions. The worker's leases remain valid.
+    pub(in crate::queue) fn remove(&mut self, shards: &BTreeSet<ShardId>) {
+        if shards.is_empty() {
+            return;
+        }
         *self.offer.get_mut() = None;
-        for queue in self.queues.extract_if(.., |queue| queue.id() == shard) {
+        for queue in self.queues.extract_if(.., |queue| shards.contains(&queue.id())) {
             queue.table.lock().leave(self.worker.holder, self.number);
         }
     }
 
-    /// The stream's state in a partition, unless another stream or another leader has taken over.
-    pub(in crate::queue) fn served(&self, shard: ShardId) -> Option<&Arc<QueuePartition>> {
-        let queue = self.queues.iter().find(|queue| queue.id() == shard)?;
-        (queue.can_serve() && queue.table.lock().is_latest(self.worker.holder, self.number)).then_some(queue)
+    /// Whether the stream has joined a partition, and neither another stream nor another leader has taken over.
+    pub(in crate::queue) fn serves(&self, queue: &QueuePartition) -> bool {
+        queue.can_serve() && queue.table.lock().is_latest(self.worker.holder, self.number)
     }
 
     /// Whether the worker may have to settle a record before it receives another.
@@ -431,6 +432,10 @@ impl Receiver {
         }
         lost
     }
+}
+
+pub(in crate::queue) fn holder_of(member: &MemberId) -> Holder {
+    xxh3_64(member.as_str().as_bytes())
 }
 
 impl Drop for Receiver {

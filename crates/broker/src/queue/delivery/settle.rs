@@ -12,7 +12,9 @@ use crate::queue::types::names::check_group;
 use crate::queue::types::request::{Outcome, Settlement};
 use crate::telemetry::metrics;
 use flotilla_machine::queue::parked::{Job, Place};
-use flotilla_machine::queue::{Cause, DELAY_MAX_MS, End, Refusal, Settlement as Decision, is_crash};
+use flotilla_machine::queue::{
+    CONSUMER_RELEASED, Cause, DELAY_MAX_MS, End, Refusal, Settlement as Decision, is_crash,
+};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{SpanKind, TraceContext};
 use flotilla_types::{Failure, GroupId, Monotonic, Offset, ShardId, TransactionalId};
@@ -189,7 +191,9 @@ impl QueuePartition {
                     self.release((offset, since), delay_ms)
                 }
             }
-            Outcome::Retry if is_crash(&said.reason) && self.spares(offset) => {
+            Outcome::Retry
+                if (is_crash(&said.reason) || said.reason == CONSUMER_RELEASED) && self.spares(offset) =>
+            {
                 End::Suspected { reason: said.short_reason() }
             }
             Outcome::Retry => {

@@ -136,7 +136,7 @@ impl QueueManager {
         let is_migrated = read_queue(&shard, group, |queue| queue.tracking().is_none()) == Some(true);
         if is_current != Some(true) {
             let start = match start_after.filter(|_| is_current.is_none()) {
-                Some(time) => self.log.offset_after(&shard, time).await?,
+                Some(time) => self.start_offset(&shard, group, time).await?,
                 None => Offset(0),
             };
             self.forget_deleted(&(id, group.clone())).await;

@@ -172,7 +172,7 @@ impl QueuePartition {
         })
     }
 
-    /// Whether a record keeps its last attempt if its worker is lost. That attempt is then repeated alone.
+    /// Whether a record keeps its last attempt if another record may have failed it. That attempt is then repeated alone.
     pub(in crate::queue) fn spares(&self, offset: Offset) -> bool {
         self.is_tracked() && self.table.lock().may_be_bystander(offset)
     }

@@ -5,6 +5,7 @@
 
 use super::{QueuePartition, Version};
 use crate::queue::types::request::Side;
+use flotilla_machine::queue::Settings;
 use flotilla_raft::Leadership;
 use flotilla_types::Monotonic;
 use futures::future::select_all;
@@ -84,6 +85,17 @@ async fn first_of<F: Future + Unpin>(
 }
 
 impl QueuePartition {
+    /// Whether a request within the last `period` has left no record, and nothing would wake a waiting worker since.
+    pub(in crate::queue) fn is_idle(&self, period: Duration) -> bool {
+        let (now, version) = (self.env.clock.monotonic(), self.version());
+        let counts_requests = |settings: &Settings| settings.canary.is_some() || settings.max_rate.is_some();
+        let is_recent = self.polled_at.lock().is_some_and(|at| now.since(at) < period);
+        is_recent
+            && *self.waiters.empty.lock() == Some(version)
+            && !counts_requests(self.table.lock().settings())
+            && self.next_due(now).is_none_or(|due| due.since(now) > WAIT_MIN)
+    }
+
     /// Returns when this worker is first in line and a record may have become available since `seen`.
     async fn wait_for_records(&self, seen: Version, side: Side) -> First {
         let first = Arc::clone(&self.waiters.first[side as usize]).lock_owned().await;

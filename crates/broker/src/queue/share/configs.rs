@@ -1,134 +1,33 @@
 //! Kafka's group configs. The controller stores them as they were set, also before and after the life of their group.
 //! While it exists, its definition has the values that are in effect.
 
+mod table;
+
+pub(super) use table::RENEW_ENABLE;
+
 use crate::context::Context;
 use crate::core::Core;
 use crate::core::control::{ControllerLeader, Version};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
-use crate::groups::kafka::SESSION_TIMEOUT;
+use crate::groups::kafka::{SESSION_TIMEOUT, bounded_interval};
 use crate::queue::manager::registry::Edit;
 use crate::queue::types::error::Error;
 use crate::queue::{QueueManager, check_group};
 use flotilla_machine::controller::{Command, GroupRecord};
-use flotilla_machine::queue::{Backoff, Definition, Policy, Refusal, Setting, Settings};
-use flotilla_types::{FeatureLevel, GroupId, TimestampMs, TopicName};
+use flotilla_machine::queue::{Definition, Refusal, Setting, Settings};
+use flotilla_raft::Shard;
+use flotilla_types::{FeatureLevel, GroupId, Offset, TimestampMs};
 use std::collections::BTreeMap;
+use std::time::Duration;
+use table::{DEAD_LETTER_TOPIC, FIELDS, OFFSET_RESET, OFFSET_RESETS, STORED, Stored};
 
-const OFFSET_RESET: &str = "share.auto.offset.reset";
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The defaults of [`Timing`], which are Kafka's.
+const SESSION_TIMEOUT_MS: u64 = 45_000;
+const HEARTBEAT_INTERVAL_MS: u64 = 5_000;
+const BY_DURATION: &str = "by_duration:";
 
 type Values = BTreeMap<String, String>;
 
-/// A config that is a field of the definition.
-struct Field {
-    name: &'static str,
-    expected: &'static str,
-    get: fn(&Definition) -> String,
-    set: fn(&mut Definition, &str) -> Option<()>,
-}
-
-/// In the order in which they are applied.
-const FIELDS: [Field; 10] = [
-    Field {
-        name: "share.record.lock.duration.ms",
-        expected: "a number of milliseconds",
-        get: |group| group.policy.lease_ms.to_string(),
-        set: |group, text| text.parse().ok().map(|value| group.policy.lease_ms = value),
-    },
-    Field {
-        name: "share.delivery.count.limit",
-        expected: "a number of attempts",
-        get: |group| group.policy.max_deliveries.to_string(),
-        set: |group, text| text.parse().ok().map(|value| group.policy.max_deliveries = value),
-    },
-    Field {
-        name: "share.partition.max.record.locks",
-        expected: "a number of records",
-        get: |group| group.policy.max_in_flight.to_string(),
-        set: |group, text| text.parse().ok().map(|value| group.policy.max_in_flight = value),
-    },
-    Field {
-        name: DEAD_LETTER_TOPIC,
-        expected: "a topic name",
-        get: |group| group.policy.dead_letter_topic.as_ref().map(ToString::to_string).unwrap_or_default(),
-        set: |group, text| {
-            group.policy.dead_letter_topic =
-                if text.is_empty() { None } else { Some(TopicName::new(text).ok()?) };
-            Some(())
-        },
-    },
-    Field {
-        name: "errors.deadletterqueue.copy.record.enable",
-        expected: "true or false",
-        get: |group| group.policy.copy_value.to_string(),
-        set: |group, text| {
-            text.to_ascii_lowercase().parse().ok().map(|value| group.policy.copy_value = value)
-        },
-    },
-    Field {
-        name: "share.release.backoff.ms",
-        expected: "a number of milliseconds",
-        get: |group| group.policy.backoff.initial_ms.to_string(),
-        set: |group, text| text.parse().ok().map(|value| group.policy.backoff.initial_ms = value),
-    },
-    Field {
-        name: "share.release.backoff.max.ms",
-        expected: "a number of milliseconds",
-        get: |group| group.policy.backoff.max_ms.to_string(),
-        set: |group, text| text.parse().ok().map(|value| group.policy.backoff.max_ms = value),
-    },
-    Field {
-        name: "share.release.backoff.mode",
-        expected: "off, fixed or exponential",
-        get: |group| backoff_mode(&group.policy),
-        set: |group, text| set_backoff_mode(&mut group.policy, text),
-    },
-    Field {
-        name: "share.retention.hold.enable",
-        expected: "true or false",
-        get: |group| group.settings.holds_retention().to_string(),
-        set: |group, text| {
-            text.to_ascii_lowercase()
-                .parse()
-                .ok()
-                .map(|value| set_flag(&mut group.settings.hold_retention, value))
-        },
-    },
-    Field {
-        name: "errors.deadletterqueue.enable",
-        expected: "true or false",
-        get: |group| group.stores_dead_letters().to_string(),
-        set: |group, text| {
-            text.to_ascii_lowercase()
-                .parse()
-                .ok()
-                .map(|value| set_flag(&mut group.settings.dead_letters, value))
-        },
-    },
-];
-
-/// Sets a setting whose default is true.
-fn set_flag(setting: &mut Option<bool>, value: bool) {
-    *setting = (!value).then_some(false);
-}
-
-/// The configs that are only stored: name, default, the accepted values, and their check. Only the first two have
-/// an effect.
-type Stored = (&'static str, &'static str, &'static str, fn(&str) -> bool);
-const STORED: [Stored; 9] = [
-    (OFFSET_RESET, "latest", "latest, earliest or by_duration:PnDTnHnMnS", |text| parse_reset(text).is_ok()),
-    // Its default and its bounds are settings of the node.
-    (SESSION_TIMEOUT, "", "a number of milliseconds", |text| text.parse::<u32>().is_ok()),
-    ("consumer.heartbeat.interval.ms", "1000", "a number of milliseconds", |text| {
-        text.parse::<u32>().is_ok()
-    }),
-    ("share.isolation.level", "read_committed", "read_committed", |text| text == "read_committed"),
-    ("share.session.timeout.ms", "45000", "a number of milliseconds", |text| text.parse::<u32>().is_ok()),
-    ("share.heartbeat.interval.ms", "5000", "a number of milliseconds", |text| text.parse::<u32>().is_ok()),
-    ("share.assignment.interval.ms", "0", "a number of milliseconds", |text| text.parse::<i32>().is_ok()),
-    ("share.assignor.offload.enable", "false", "true or false", |text| text.parse::<bool>().is_ok()),
-    ("share.renew.acknowledge.enable", "true", "true or false", |text| text.parse::<bool>().is_ok()),
-];
 /// Longer values are invalid for every config.
 const VALUE_MAX_BYTES: usize = 256;
 
@@ -141,6 +40,29 @@ pub struct GroupConfig {
     pub value: String,
     /// Whether the group has no value of its own.
     pub is_default: bool,
+    /// The value without one of its own.
+    pub default: String,
+    /// Its effect.
+    pub help: &'static str,
+}
+
+/// The heartbeats of a share group's members.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timing {
+    pub session_timeout: Duration,
+    pub heartbeat_interval: Duration,
+}
+
+impl Timing {
+    pub fn of(core: &Core, group: &GroupId) -> Self {
+        let read = |name, default| Duration::from_millis(core.group_config(group, name).unwrap_or(default));
+        let bounds = &core.config.groups;
+        let session_timeout = read(table::SESSION_TIMEOUT, SESSION_TIMEOUT_MS)
+            .max(bounds.session_timeout_min)
+            .min(bounds.session_timeout_max);
+        let interval = read(table::HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL_MS);
+        Self { session_timeout, heartbeat_interval: bounded_interval(interval, session_timeout) }
+    }
 }
 
 /// A change of some configs of a share group.
@@ -187,28 +109,22 @@ impl QueueManager {
         let definition =
             if record.topics.is_empty() { apply(default.clone(), &stored)? } else { record.definition };
         let fields = FIELDS.iter().map(|field| {
-            let value = (field.get)(&definition);
-            GroupConfig {
-                name: field.name,
-                is_default: !stored.contains_key(field.name) && value == (field.get)(&default),
-                value,
-            }
+            let (value, default) = ((field.get)(&definition), (field.get)(&default));
+            let is_default = !stored.contains_key(field.name) && value == default;
+            GroupConfig { name: field.name, value, is_default, default, help: field.help }
         });
         let session_ms = self.config.groups.session_timeout.as_millis().to_string();
-        let others = STORED.iter().map(|&(name, default, ..)| GroupConfig {
-            name,
-            value: stored
-                .get(name)
-                .map_or(if name == SESSION_TIMEOUT { &session_ms } else { default }, String::as_str)
-                .to_owned(),
-            is_default: !stored.contains_key(name),
+        let others = STORED.iter().map(|&Stored { name, help, default, .. }| {
+            let default = if name == SESSION_TIMEOUT { session_ms.clone() } else { default.to_owned() };
+            let value = stored.get(name).unwrap_or(&default).clone();
+            GroupConfig { name, value, is_default: !stored.contains_key(name), default, help }
         });
         Ok(fields.chain(others).collect())
     }
 
     pub async fn edit_group_configs(&self, context: &Context, edit: &GroupConfigEdit) -> Result<(), Error> {
         self.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
-        let names = FIELDS.iter().map(|field| field.name).chain(STORED.iter().map(|stored| stored.0));
+        let names = FIELDS.iter().map(|field| field.name).chain(STORED.iter().map(|stored| stored.name));
         let mut values: BTreeMap<String, Option<String>> =
             names.filter(|_| edit.replaces_all).map(|name| (name.to_owned(), None)).collect();
         for (name, value) in &edit.values {
@@ -254,6 +170,28 @@ impl QueueManager {
             self.core.call(SetGroupConfigs { group, values }).await?;
         }
         Ok(())
+    }
+
+    /// The offset at which a group starts in a partition, for the time of [`start_after`]. A duration applies to the
+    /// timestamps of the records, as in ListOffsets. The end of the log is found by their append time.
+    pub(in crate::queue) async fn start_offset(
+        &self,
+        shard: &Shard,
+        group: &GroupId,
+        time: TimestampMs,
+    ) -> Result<Offset, Error> {
+        // Records that are appended during the search must not be skipped.
+        let (reader, progress) = (&self.log.reader, shard.progress());
+        let found = if self
+            .group_config(group, OFFSET_RESET)
+            .is_some_and(|reset: String| reset.starts_with(BY_DURATION))
+        {
+            let offsets = progress.log_start..progress.high_watermark;
+            reader.first_record_at(shard, offsets, time).await?.map(|record| record.offset)
+        } else {
+            reader.offset_at(shard.id(), time.saturating_add(1)).await?.map(|(offset, _)| offset)
+        };
+        Ok(found.unwrap_or(progress.high_watermark))
     }
 
     /// An older coordinator would ignore these configs.
@@ -329,13 +267,13 @@ pub(super) fn start_after(
 fn parse_reset(text: &str) -> Result<Option<i64>, Error> {
     let by_duration = || {
         let span: jiff::Span =
-            text.strip_prefix("by_duration:").filter(|rest| rest.starts_with('P'))?.parse().ok()?;
+            text.strip_prefix(BY_DURATION).filter(|rest| rest.starts_with('P'))?.parse().ok()?;
         i64::try_from(span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?.as_millis()).ok()
     };
     match text {
         "earliest" => Ok(None),
         "latest" => Ok(Some(0)),
-        _ => by_duration().map(Some).ok_or_else(|| Error::invalid(OFFSET_RESET, text, STORED[0].2)),
+        _ => by_duration().map(Some).ok_or_else(|| Error::invalid(OFFSET_RESET, text, OFFSET_RESETS)),
     }
 }
 
@@ -344,8 +282,8 @@ fn check(name: &str, value: Option<&str>) -> Result<(), Error> {
     if let Some(value) = value.filter(|value| value.len() > VALUE_MAX_BYTES) {
         return Err(Error::invalid("config value", value, format!("at most {VALUE_MAX_BYTES} bytes")));
     }
-    match STORED.iter().find(|stored| stored.0 == name) {
-        Some(&(name, _, expected, is_valid)) => match value {
+    match STORED.iter().find(|stored| stored.name == name) {
+        Some(&Stored { name, expected, is_valid, .. }) => match value {
             Some(value) if !is_valid(value) => Err(Error::invalid(name, value, expected)),
             _ => Ok(()),
         },
@@ -356,27 +294,4 @@ fn check(name: &str, value: Option<&str>) -> Result<(), Error> {
             "a group config; describe the group's configs to list them",
         )),
     }
-}
-
-fn backoff_mode(policy: &Policy) -> String {
-    let mode = match policy.backoff {
-        Backoff { initial_ms: 0, .. } => "off",
-        Backoff { multiplier, .. } if multiplier <= 1.0 => "fixed",
-        _ => "exponential",
-    };
-    mode.to_owned()
-}
-
-fn set_backoff_mode(policy: &mut Policy, mode: &str) -> Option<()> {
-    let (backoff, default) = (&mut policy.backoff, Backoff::default());
-    let initial_ms =
-        if backoff.initial_ms == 0 { default.initial_ms.min(backoff.max_ms) } else { backoff.initial_ms };
-    (backoff.initial_ms, backoff.multiplier) = match mode {
-        "off" => (0, backoff.multiplier),
-        "fixed" => (initial_ms, 1.0),
-        "exponential" if backoff.multiplier > 1.0 => (initial_ms, backoff.multiplier),
-        "exponential" => (initial_ms, default.multiplier),
-        _ => return None,
-    };
-    Some(())
 }

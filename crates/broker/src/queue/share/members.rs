@@ -1,5 +1,7 @@
 //! The members of the share groups that a node coordinates. A new coordinator knows none, and they join again.
 
+use super::configs::Timing;
+use super::departure::Departure;
 use crate::access::Denied;
 use crate::core::reserve::{Reserve, Table};
 use crate::queue::types::error::Error;
@@ -8,8 +10,8 @@ use flotilla_types::{GroupId, MemberId, Monotonic, TimestampMs, TopicId, TopicNa
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
-const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
+/// The interval at which a heartbeat checks that the queue group still exists.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The limit on the members of all groups that a node coordinates, and on their subscriptions together.
 const MEMBERS_MAX: usize = 16_384;
 const SUBSCRIPTIONS_MAX: usize = 100_000;
@@ -75,7 +77,7 @@ pub struct ShareMember {
     pub topics: BTreeSet<TopicName>,
     /// Those of its topics that exist.
     pub assigned: Vec<AssignedTopic>,
-    seen_at: Monotonic,
+    expires_at: Monotonic,
     subscribed_at: TimestampMs,
 }
 
@@ -124,7 +126,11 @@ struct Group {
 }
 
 #[derive(Default)]
-pub(super) struct Members(BTreeMap<GroupId, Group>);
+pub(super) struct Members {
+    groups: BTreeMap<GroupId, Group>,
+    /// At most as many as there can be members. The leases of further ones expire.
+    departures: Vec<Departure>,
+}
 
 impl Members {
     /// Returns `None` if the member has left.
@@ -133,10 +139,13 @@ impl Members {
         request: &ShareHeartbeat,
         host: &str,
         (now, wall): (Monotonic, TimestampMs),
+        timing: Timing,
         reserve: &Reserve,
     ) -> Result<Option<Renewed>, HeartbeatError> {
         if request.epoch == LEAVE {
             self.remove(request);
+            // A new coordinator may not know the member.
+            self.add_departures([Departure::new(&request.group, request.member.clone(), now, false)]);
             return Ok(None);
         }
         self.check_limits(request, reserve)?;
@@ -149,21 +158,25 @@ impl Members {
                 client_host: host.to_owned(),
                 topics: BTreeSet::new(),
                 assigned: Vec::new(),
-                seen_at: now,
+                expires_at: now,
                 subscribed_at: wall,
             };
-            self.0.entry(request.group.clone()).or_insert_with(new).members.insert(member.id.clone(), member);
+            self.groups
+                .entry(request.group.clone())
+                .or_insert_with(new)
+                .members
+                .insert(member.id.clone(), member);
         }
-        let group = self.0.get_mut(&request.group).ok_or(HeartbeatError::UnknownMember)?;
+        let group = self.groups.get_mut(&request.group).ok_or(HeartbeatError::UnknownMember)?;
         let member = group.members.get_mut(&request.member).ok_or(HeartbeatError::UnknownMember)?;
         if !(JOIN..=member.epoch).contains(&request.epoch) {
             return Err(HeartbeatError::FencedEpoch);
         }
-        member.seen_at = now;
+        member.expires_at = now.plus(timing.session_timeout);
         if let Some(topics) = request.topics.as_ref().filter(|topics| **topics != member.topics) {
             (member.topics, member.subscribed_at) = (topics.clone(), wall);
         }
-        let must_check = now.since(group.checked_at) >= HEARTBEAT_INTERVAL;
+        let must_check = now.since(group.checked_at) >= CHECK_INTERVAL;
         if must_check {
             group.checked_at = now;
         }
@@ -180,8 +193,9 @@ impl Members {
         &mut self,
         request: &ShareHeartbeat,
         assigned: Vec<AssignedTopic>,
+        interval: Duration,
     ) -> Result<ShareHeartbeatResponse, HeartbeatError> {
-        let group = self.0.get_mut(&request.group).ok_or(HeartbeatError::UnknownMember)?;
+        let group = self.groups.get_mut(&request.group).ok_or(HeartbeatError::UnknownMember)?;
         let member = group.members.get_mut(&request.member).ok_or(HeartbeatError::UnknownMember)?;
         if member.epoch == JOIN || member.assigned != assigned {
             group.epoch = group.epoch.saturating_add(1);
@@ -189,7 +203,7 @@ impl Members {
         }
         let needs_assignment = request.epoch != member.epoch || request.topics.is_some();
         let assignment = needs_assignment.then(|| member.assigned.clone());
-        Ok(ShareHeartbeatResponse { epoch: member.epoch, interval: HEARTBEAT_INTERVAL, assignment })
+        Ok(ShareHeartbeatResponse { epoch: member.epoch, interval, assignment })
     }
 
     /// Removes a member whose first heartbeat has failed.
@@ -200,24 +214,44 @@ impl Members {
     }
 
     pub fn describe(&self, group: &GroupId) -> (i32, Vec<ShareMember>) {
-        self.0
+        self.groups
             .get(group)
             .map(|group| (group.epoch, group.members.values().cloned().collect()))
             .unwrap_or_default()
     }
 
-    pub fn expire(&mut self, now: Monotonic) {
-        self.0.retain(|_, group| {
-            group.members.retain(|_, member| now.since(member.seen_at) < SESSION_TIMEOUT);
-            !group.members.is_empty()
+    /// Removes the expired members. Those of a group that has another coordinator have not left it.
+    pub fn expire(&mut self, now: Monotonic, is_coordinator: impl Fn(&GroupId) -> bool) {
+        let mut departures = Vec::new();
+        self.groups.retain(|id, group| {
+            is_coordinator(id) && {
+                let expired = group.members.extract_if(.., |_, member| member.expires_at <= now);
+                departures.extend(expired.map(|(member, _)| Departure::new(id, member, now, true)));
+                !group.members.is_empty()
+            }
         });
+        self.add_departures(departures);
+    }
+
+    pub fn add_departures(&mut self, departures: impl IntoIterator<Item = Departure>) {
+        let room = MEMBERS_MAX.saturating_sub(self.departures.len());
+        self.departures.extend(departures.into_iter().take(room));
+    }
+
+    /// Omits the members that have joined again.
+    pub fn take_departures(&mut self) -> Vec<Departure> {
+        let mut departures = std::mem::take(&mut self.departures);
+        departures.retain(|left| {
+            self.groups.get(&left.group).is_none_or(|group| !group.members.contains_key(&left.member))
+        });
+        departures
     }
 
     fn remove(&mut self, request: &ShareHeartbeat) {
-        if let Some(group) = self.0.get_mut(&request.group) {
+        if let Some(group) = self.groups.get_mut(&request.group) {
             group.members.remove(&request.member);
             if group.members.is_empty() {
-                self.0.remove(&request.group);
+                self.groups.remove(&request.group);
             }
         }
     }
@@ -238,7 +272,7 @@ impl Members {
             return Err(Error::invalid("subscribed_topic_names", topics.len(), expected).into());
         }
         let others = self
-            .0
+            .groups
             .values()
             .flat_map(|group| group.members.values())
             .filter(|member| member.id != request.member);
@@ -247,10 +281,10 @@ impl Members {
         if members > reserve.capacity(MEMBERS_MAX) || subscriptions > reserve.capacity(SUBSCRIPTIONS_MAX) {
             return Err(HeartbeatError::Full);
         }
-        let known = self.0.get(&request.group).and_then(|group| group.members.get(&request.member));
+        let known = self.groups.get(&request.group).and_then(|group| group.members.get(&request.member));
         let admit = |name, used, max, size: fn(&ShareMember) -> usize| {
             let sizes = self
-                .0
+                .groups
                 .iter()
                 .map(|(id, group)| (id.as_str(), group.members.values().map(size).sum::<usize>()));
             let admitted = Table::new(name, used, max, sizes).admit(request.group.as_str(), reserve);

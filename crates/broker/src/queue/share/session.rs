@@ -3,27 +3,29 @@
 //! | Event | Settlement of the records that the session holds |
 //! | --- | --- |
 //! | it is closed or replaced, or forgets a partition | release, or retry if the group has `close_uses_attempt` |
-//! | the partition's leader changes, or the node stops | none; the member's session with the next leader takes the leases over |
+//! | the partition's leader changes, or the node stops | none; the member's session with the next leader takes the leases over, or its `departure` ends them |
 //! | its connection is lost | retry without a delay, so that a record that crashes its worker reaches the dead letters |
 
+use super::configs::RENEW_ENABLE;
+use super::settlements::{acknowledgement, crash, may_be_held, on_close, settle, unsent};
+use super::size::Size;
 use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::fetch::FetchedBatch;
 use crate::queue::QueueManager;
 use crate::queue::delivery::receive::{Event, Receiver, Room};
-use crate::queue::delivery::settle::SETTLEMENTS_MAX;
 use crate::queue::partition::QueuePartition;
 use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
-use crate::queue::types::request::{Delivery, Outcome, Settlement, StreamOptions};
+use crate::queue::types::request::{Delivery, Outcome, StreamOptions};
 use bytes::Bytes;
-use flotilla_machine::queue::{CONNECTION_LOST, CONSUMER_CLOSED, Policy, Refusal};
+use flotilla_machine::queue::{CONNECTION_LOST, Policy, Refusal};
 use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, GroupId, MemberId, Offset, PartitionId, Permission, Reason, Resource, ShardId, TopicId,
     TopicName,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +33,8 @@ use std::time::Duration;
 const BLOCKED_WAIT: Duration = Duration::from_millis(20);
 /// The longest wait while a partition has an error, which the client must act on.
 const ERROR_WAIT: Duration = Duration::from_millis(100);
+/// A fetch joins partitions, and then collects records, for at most this long each. The next one continues.
+const STEP_TIME: Duration = Duration::from_secs(1);
 
 /// A partition of a session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,7 +70,7 @@ pub struct Acquired {
 #[derive(Debug, Default)]
 struct State {
     /// Set once the partition has been added to the receiver.
-    shard: Option<ShardId>,
+    queue: Option<Arc<QueuePartition>>,
     /// The delivery id of each record that the client has not settled.
     delivered: BTreeMap<Offset, Bytes>,
 }
@@ -77,6 +81,7 @@ pub struct ShareSession {
     manager: Arc<QueueManager>,
     receiver: Receiver,
     partitions: BTreeMap<SharePartition, State>,
+    size: Size,
     lease_ms: u64,
 }
 
@@ -95,6 +100,7 @@ impl ShareSession {
             manager: Arc::clone(manager),
             receiver,
             partitions: BTreeMap::new(),
+            size: Size::new(manager),
             lease_ms: Policy::default().lease_ms,
         }
     }
@@ -104,31 +110,31 @@ impl ShareSession {
         self.receiver.group()
     }
 
-    /// The group's lease duration, in milliseconds.
+    /// The lease duration of the latest records or renewals, in milliseconds.
     pub const fn lease_ms(&self) -> u64 {
         self.lease_ms
     }
 
-    /// Adds a partition to fetch from.
-    pub fn add(&mut self, partition: SharePartition) -> Result<(), Error> {
-        let limit = self.manager.config.fetch_max_partitions as usize;
-        if self.partitions.len() >= limit && !self.partitions.contains_key(&partition) {
-            return Err(Error::Full { what: "partitions in the share session", limit });
-        }
-        self.partitions.entry(partition).or_default();
+    /// Adds partitions to fetch from: all of them, or none if the node's share sessions lack the memory.
+    pub fn add(&mut self, mut partitions: BTreeSet<SharePartition>) -> Result<(), Failure> {
+        partitions.retain(|partition| !self.partitions.contains_key(partition));
+        self.size.grow(partitions.len(), self.receiver.group())?;
+        self.partitions.extend(partitions.into_iter().map(|partition| (partition, State::default())));
         Ok(())
     }
 
     /// Removes the selected partitions, and releases their records.
     #[crate::boxed]
     pub async fn forget(&mut self, is_selected: &(dyn Fn(&SharePartition) -> bool + Sync)) {
-        let mut settlements = Vec::new();
+        let (mut settlements, mut shards) = (Vec::new(), BTreeSet::new());
         for (_, state) in self.partitions.extract_if(.., |partition, _| is_selected(partition)) {
-            state.shard.into_iter().for_each(|shard| self.receiver.remove(shard));
+            shards.extend(state.shard());
             if let Some(queue) = state.led(&self.manager, self.receiver.group()) {
                 settlements.extend(state.delivered.into_values().map(|id| on_close(&queue, id)));
             }
         }
+        self.receiver.remove(&shards);
+        self.size.shrink_to(self.partitions.len());
         settle(&self.manager, self.receiver.group(), settlements).await;
     }
 
@@ -143,9 +149,10 @@ impl ShareSession {
         let (mut results, mut settled, mut settlements) = (Results::new(), Vec::new(), Vec::new());
         // Kafka's clients expect an error if they acknowledge a record after its lock has expired.
         self.remove_lost(&self.receiver.take_lost());
+        let may_renew = self.manager.group_config(self.group(), RENEW_ENABLE).unwrap_or(true);
         for (partition, batches) in requests {
             let mut result = self.permit(context, &partition).map_err(|error| error.describe());
-            if self.partitions.get(&partition).is_some_and(|state| state.shard.is_none()) {
+            if self.partitions.get(&partition).is_some_and(|state| state.queue.is_none()) {
                 // Takes over the member's leases from an earlier leader. The next fetch reports any error.
                 _ = self.join_partition(context, &partition).await;
             }
@@ -155,6 +162,9 @@ impl ShareSession {
                 .partitions
                 .get(&partition)
                 .and_then(|state| state.led(&self.manager, self.receiver.group()));
+            if let Some(queue) = &led {
+                self.lease_ms = queue.table.lock().policy().lease_ms;
+            }
             let is_permitted = result.is_ok();
             for batch in batches.iter().filter(|_| is_permitted) {
                 if let Some(offset) = batch.first_unknown(delivered) {
@@ -162,11 +172,17 @@ impl ShareSession {
                 }
                 for (offset, id) in delivered.range(batch.first..=batch.last) {
                     let outcome = batch.outcome(*offset).unwrap_or(Outcome::Acknowledge);
+                    if outcome == Outcome::Extend && !may_renew {
+                        let message =
+                            format!("the group has {RENEW_ENABLE}=false; set it to true to renew locks");
+                        result = Err(Failure::new(Reason::InvalidRecordState, message));
+                        continue;
+                    }
                     settled.push((partition.clone(), *offset, outcome));
                     settlements.push(match &led {
                         // The client releases records in the request that closes its session.
                         Some(queue) if outcome == Outcome::Release => on_close(queue, id.clone()),
-                        _ => settlement(id.clone(), outcome),
+                        _ => acknowledgement(id.clone(), outcome),
                     });
                 }
             }
@@ -200,16 +216,17 @@ impl ShareSession {
         if !throttle.is_zero() {
             return (Results::new(), throttle);
         }
-        let mut results = self.join_partitions(context).await;
+        let (mut results, is_complete) = self.join_partitions(context).await;
         self.receiver.set_caller(context);
         self.remove_lost(&self.receiver.take_lost());
-        if self.receiver.may_block_itself() {
+        if !is_complete || self.receiver.may_block_itself() {
             wait = wait.min(BLOCKED_WAIT);
         } else if !results.is_empty() {
             wait = wait.min(ERROR_WAIT);
         }
         let (mut room, mut bytes) = (room, 0);
         let mut next = self.first_records(room, wait).await;
+        let until = manager.clock.monotonic().plus(STEP_TIME);
         while let Ok(deliveries) = &mut next
             && !deliveries.is_empty()
         {
@@ -218,7 +235,7 @@ impl ShareSession {
                 (room.records.saturating_sub(deliveries.len()), room.bytes.saturating_sub(size));
             bytes += size;
             results.extend(self.acquire(std::mem::take(deliveries)).await);
-            if room.records > 0 && room.bytes > 0 {
+            if room.records > 0 && room.bytes > 0 && manager.clock.monotonic() < until {
                 next = self.receiver.take(room, |queue| !results.contains_key(&partition_of(queue))).await;
             }
         }
@@ -245,26 +262,44 @@ impl ShareSession {
         settle(&self.manager, self.receiver.group(), settlements).await;
     }
 
-    /// Adds the partitions that this node leads to the receiver. Returns the errors of the others.
-    async fn join_partitions(&mut self, context: &Context) -> Results<Acquired> {
-        let mut failures = Results::new();
-        for partition in self.partitions.keys().cloned().collect::<Vec<_>>() {
+    /// Adds the partitions that this node leads to the receiver. Returns the errors of the others, and whether there was
+    /// time for all.
+    async fn join_partitions(&mut self, context: &Context) -> (Results<Acquired>, bool) {
+        let (mut failures, mut moved) = (Results::new(), BTreeSet::new());
+        let (mut unjoined, mut permitted) = (Vec::new(), None);
+        for (partition, state) in &self.partitions {
+            // The partitions of a topic are adjacent.
+            if permitted != Some(&partition.topic) && self.permit(context, partition).is_ok() {
+                permitted = Some(&partition.topic);
+            }
+            let is_served = state.queue.as_ref().is_some_and(|queue| self.receiver.serves(queue));
+            if !is_served || permitted != Some(&partition.topic) {
+                unjoined.push(partition.clone());
+            }
+        }
+        for partition in &unjoined {
+            moved.extend(self.partitions.get_mut(partition).and_then(|state| Some(state.queue.take()?.id())));
+        }
+        self.receiver.remove(&moved);
+        let until = self.manager.clock.monotonic().plus(STEP_TIME);
+        // A partition that fails slowly must not keep the same others from joining in every fetch.
+        let first = self.manager.random.below(unjoined.len().max(1) as u64);
+        unjoined.rotate_left(first as usize);
+        for partition in unjoined {
+            if self.manager.clock.monotonic() >= until {
+                return (failures, false);
+            }
             if let Err(error) = self.join_partition(context, &partition).await {
-                let shard = self.partitions.get_mut(&partition).and_then(|state| state.shard.take());
-                shard.into_iter().for_each(|shard| self.receiver.remove(shard));
                 failures.insert(partition, Err(error.describe()));
             }
         }
-        failures
+        (failures, true)
     }
 
+    /// The partition must not be in the receiver.
     async fn join_partition(&mut self, context: &Context, partition: &SharePartition) -> Result<(), Error> {
         self.permit(context, partition)?;
         let Some(state) = self.partitions.get_mut(partition) else { return Ok(()) };
-        if let Some(queue) = state.shard.and_then(|shard| self.receiver.served(shard)) {
-            self.lease_ms = queue.table.lock().policy().lease_ms;
-            return Ok(());
-        }
         let (manager, routes) = (&self.manager, self.manager.routes());
         let shard = manager
             .locate(&routes, &partition.topic, partition.partition, Some(partition.topic_id))?
@@ -274,10 +309,14 @@ impl ShareSession {
         manager.ensure_group(shard, self.receiver.group(), true).await?;
         let queue = manager.queue_partition(shard, self.receiver.group(), false).await?;
         self.lease_ms = queue.table.lock().policy().lease_ms;
-        state.shard = Some(shard);
+        state.queue = Some(Arc::clone(&queue));
         state.delivered.extend(queue.inherited_by(self.receiver.worker.holder));
-        self.receiver.remove(shard);
-        self.receiver.add(&queue, &state.delivered.values().cloned().collect::<Vec<_>>()).await
+        let joined = self.receiver.add(&queue, &state.delivered.values().cloned().collect::<Vec<_>>()).await;
+        if joined.is_err() {
+            state.queue = None;
+            self.receiver.remove(&BTreeSet::from([shard]));
+        }
+        joined
     }
 
     /// The wait does not limit the first attempt, which may have to read the log.
@@ -308,12 +347,16 @@ impl ShareSession {
         mut deliveries: Vec<Delivery>,
     ) -> Option<(SharePartition, Result<Acquired, Failure>)> {
         let shard = DeliveryId::decode(&deliveries.first()?.id)?.shard;
-        let (partition, state) = self.partitions.iter_mut().find(|(_, state)| state.shard == Some(shard))?;
+        let (partition, state) =
+            self.partitions.iter_mut().find(|(_, state)| state.shard() == Some(shard))?;
         // Clients skip the records of a range that is out of order.
         deliveries.sort_unstable_by_key(|delivery| delivery.offset);
         state.delivered.extend(deliveries.iter().map(|delivery| (delivery.offset, delivery.id.clone())));
-        let read = match self.receiver.served(shard) {
-            Some(queue) => queue.kafka_batches(&deliveries).await,
+        let read = match state.queue.as_ref().filter(|queue| self.receiver.serves(queue)) {
+            Some(queue) => {
+                self.lease_ms = queue.table.lock().policy().lease_ms;
+                queue.kafka_batches(&deliveries).await
+            }
             None => Err(Error::Moved),
         };
         let result = match read {
@@ -338,7 +381,7 @@ impl ShareSession {
     fn report(&self, error: &Error, results: &mut Results<Acquired>) {
         let joined = || {
             self.partitions.iter().filter_map(|(partition, state)| {
-                Some((partition, self.receiver.served(state.shard?).is_none()))
+                Some((partition, !self.receiver.serves(state.queue.as_ref()?)))
             })
         };
         let has_moved = joined().any(|(_, is_moved)| is_moved);
@@ -350,7 +393,7 @@ impl ShareSession {
 
     fn remove_lost(&mut self, ids: &[Bytes]) {
         for (id, decoded) in ids.iter().filter_map(|id| Some((id, DeliveryId::decode(id)?))) {
-            let state = self.partitions.values_mut().find(|state| state.shard == Some(decoded.shard));
+            let state = self.partitions.values_mut().find(|state| state.shard() == Some(decoded.shard));
             if let Some(state) = state.filter(|state| state.delivered.get(&decoded.offset) == Some(id)) {
                 state.delivered.remove(&decoded.offset);
             }
@@ -375,9 +418,13 @@ impl Drop for ShareSession {
 }
 
 impl State {
+    fn shard(&self) -> Option<ShardId> {
+        self.queue.as_ref().map(|queue| queue.id())
+    }
+
     /// `None` if the partition has moved. A client then leaves this node while it still processes the records.
     fn led(&self, manager: &QueueManager, group: &GroupId) -> Option<Arc<QueuePartition>> {
-        manager.local.current(self.shard?, group)
+        manager.local.current(self.shard()?, group)
     }
 }
 
@@ -404,46 +451,4 @@ fn partition_of(queue: &QueuePartition) -> SharePartition {
         topic_id: queue.place.topic_id,
         partition: queue.place.partition,
     }
-}
-
-/// Whether the session may still hold a record after its settlement has failed.
-fn may_be_held(failure: &Failure) -> bool {
-    use Reason::{InvalidRecordState, LeaseExpired, OffsetOutOfRange, UnknownTopicOrPartition};
-    failure.outcome_unknown
-        || !matches!(
-            failure.reason,
-            LeaseExpired | InvalidRecordState | OffsetOutOfRange | UnknownTopicOrPartition
-        )
-}
-
-/// Kafka's acknowledgements have no reason.
-const fn settlement(id: Bytes, outcome: Outcome) -> Settlement {
-    Settlement { id, outcome, delay: None, reason: String::new(), unprocessed: false }
-}
-
-fn unsent(id: Bytes) -> Settlement {
-    Settlement { unprocessed: true, ..settlement(id, Outcome::Release) }
-}
-
-fn on_close(queue: &QueuePartition, id: Bytes) -> Settlement {
-    let uses_attempt = queue.table.lock().settings().close_uses_attempt == Some(true);
-    if uses_attempt { crash(id, CONSUMER_CLOSED) } else { settlement(id, Outcome::Release) }
-}
-
-fn crash(id: Bytes, reason: &str) -> Settlement {
-    Settlement { delay: Some(Duration::ZERO), reason: reason.to_owned(), ..settlement(id, Outcome::Retry) }
-}
-
-/// Returns the failure of each settlement.
-async fn settle(
-    manager: &QueueManager,
-    group: &GroupId,
-    settlements: Vec<Settlement>,
-) -> Vec<Option<Failure>> {
-    let mut failures = Vec::with_capacity(settlements.len());
-    for chunk in settlements.chunks(SETTLEMENTS_MAX) {
-        let settled = manager.settle(&Context::internal(), group, chunk.to_vec()).await;
-        failures.extend(settled.unwrap_or_else(|error| vec![Some(error.describe()); chunk.len()]));
-    }
-    failures
 }

@@ -42,16 +42,6 @@ impl Table {
         true
     }
 
-    /// Whether a crash during this delivery would dead-letter a record that was not isolated from the worker's others.
-    pub fn may_be_bystander(&self, offset: Offset) -> bool {
-        self.entries.get(&offset).is_some_and(|entry| {
-            let is_last_retry = entry.failures > 0 && entry.failures + 1 >= self.limits().attempts;
-            is_last_retry
-                && entry.crashes == 0
-                && matches!(entry.state, State::Leased(lease) if self.crowded.contains(&lease.holder))
-        })
-    }
-
     /// Counts a release and returns the record's total; 0 if `since` does not name its latest delivery.
     pub fn count_release(&mut self, offset: Offset, since: LogIndex) -> u32 {
         if self.entries.get(&offset).is_none_or(|entry| entry.since != since) {

@@ -7,6 +7,7 @@ use crate::queue::types::request::{Probe, Side, StreamOptions};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use std::collections::BTreeSet;
+use std::num::NonZeroU16;
 
 /// The backoff before an expired record is picked again, in case it could not be dead-lettered.
 pub(super) const EXPIRED_BACKOFF_MS: i64 = 1_000;
@@ -57,7 +58,9 @@ impl Table {
         let mut picked = Picked::default();
         self.lanes[acquire.options.side as usize].reserved.take_if(|reserved| *reserved == acquire.holder);
         let has_one_attempt = self.limits().attempts == 1;
-        for offset in self.select(acquire, now) {
+        let selected = self.select(acquire, now);
+        self.record_batch(&selected);
+        for offset in selected {
             let Some(Entry { since, failures, returns, fields, .. }) = self.entries.get(&offset).copied()
             else {
                 continue;
@@ -99,6 +102,16 @@ impl Table {
         }
         self.deliveries += picked.records.len() as u64;
         picked
+    }
+
+    fn record_batch(&mut self, selected: &[Offset]) {
+        let (limits, size) = (self.limits(), u16::try_from(selected.len()).ok().and_then(NonZeroU16::new));
+        for offset in selected {
+            if let Some(entry) = self.entries.get_mut(offset).filter(|of| of.batch_limit(limits, 0).is_none())
+            {
+                entry.batch = size;
+            }
+        }
     }
 
     /// The number of records that `pick` would lease.
@@ -179,6 +192,10 @@ impl Table {
                 || !is_within_limit(&offset)
             {
                 continue;
+            }
+            places = places.min(entry.batch_limit(self.limits(), acquire.records).unwrap_or(places));
+            if leased >= places {
+                break;
             }
             if self.is_breaker_open(holder, class.tenant) {
                 probed.insert(class.tenant);

@@ -76,6 +76,7 @@ async fn enter(client: &mut Client, member: &str, owned: &[i32]) -> (JoinGroupRe
     let joined = client.call(3, &classic_join(member, &owned.iter().copied().collect())).await;
     let synced = client.call(5, &classic_sync(&joined)).await;
     assert_eq!((joined.error_code, synced.error_code), (0, 0));
+    assert!(synced.assignment.ends_with(&[0xff; 4]), "the user data must be null: {synced:?}");
     (joined, assigned(&synced.assignment))
 }
 

@@ -1,10 +1,15 @@
-//! Encodes subscriptions and assignments in version 0 of Kafka's consumer protocol, with empty user data.
+//! Encodes subscriptions and assignments in version 0 of Kafka's consumer protocol, with null user data.
+//!
+//! Sarama returns the user data of its assignment to its assignor, which fails to decode an empty one.
 
 use bytes::{BufMut, Bytes};
 use flotilla_types::{PartitionId, TopicName};
 
 /// The protocol type of Kafka's consumers.
 pub const CONSUMER: &str = "consumer";
+
+/// The length of null user data.
+const NULL: i32 = -1;
 
 pub fn encode_subscription(topics: &[TopicName]) -> Bytes {
     encode(topics, put_topic)
@@ -21,11 +26,18 @@ pub fn encode_assignment(partitions: &[(TopicName, PartitionId)]) -> Bytes {
     })
 }
 
+/// The form that a group stores when it becomes classic, with the empty user data that all versions write. Its members
+/// never receive it, because they rebalance first.
+pub(in crate::groups) fn encode_stored_assignment(partitions: &[(TopicName, PartitionId)]) -> Bytes {
+    let encoded = encode_assignment(partitions);
+    [&encoded[..encoded.len() - size_of_val(&NULL)], &0i32.to_be_bytes()].concat().into()
+}
+
 fn encode<T>(topics: &[T], put: impl Fn(&mut Vec<u8>, &T)) -> Bytes {
     let mut out: Vec<u8> = vec![0, 0];
     out.put_u32(topics.len() as u32);
     topics.iter().for_each(|topic| put(&mut out, topic));
-    out.put_u32(0);
+    out.put_i32(NULL);
     out.into()
 }
 

@@ -149,13 +149,14 @@ impl Key {
                 vec![algorithm.ok_or_else(|| Skipped::Unsupported("algorithm", sanitize(name)))?]
             }
         };
-        expected.set_required_spec_claims(&["iss", "aud"]);
+        expected.set_required_spec_claims(if settings.require_audience { &["iss", "aud"] } else { &["iss"] });
         if settings.issuer == GOOGLE_ISSUERS[0] {
             expected.set_issuer(&GOOGLE_ISSUERS);
         } else {
             expected.set_issuer(&[&settings.issuer]);
         }
         expected.set_audience(&[&settings.audience]);
+        expected.validate_aud = !settings.audience.is_empty();
         // The library would use the system clock instead of the injected one.
         expected.validate_exp = false;
         Ok(Self { id: field(jwk, "kid").map(str::to_owned), key, expected })

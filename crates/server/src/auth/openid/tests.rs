@@ -85,6 +85,29 @@ fn a_token_names_its_principal_while_it_is_valid() {
 }
 
 #[test]
+fn a_token_without_an_audience_is_accepted_only_after_opting_in() {
+    let issuer = Issuer::new("first");
+    let (_, clock, file) = provider(&[issuer.key()]);
+    let mut without = good();
+    without.as_object_mut().unwrap().remove("aud");
+    let tokens = [good(), without, claims("aud", "reports"), claims("iss", "https://other.example")];
+    for (audience, require_audience, expected) in [
+        ("flotilla", true, [None, Some("malformed"), Some("audience"), Some("issuer")]),
+        ("flotilla", false, [None, None, Some("audience"), Some("issuer")]),
+        ("", false, [None, None, None, Some("issuer")]),
+    ] {
+        let settings =
+            Openid { audience: audience.to_owned(), require_audience, ..settings(file.path().display()) };
+        let provider = Provider::open(&settings, clock.clone()).unwrap().unwrap();
+        assert_eq!(
+            tokens.each_ref().map(|claims| cause(&provider, &issuer.token(claims))),
+            expected,
+            "{settings:?}"
+        );
+    }
+}
+
+#[test]
 fn other_tokens_are_refused_and_the_log_says_more_than_the_client_hears() {
     let (issuer, other, impostor) = (Issuer::new("first"), Issuer::new("second"), Issuer::new("first"));
     let secret = json!({ "kty": "oct", "kid": "shared", "alg": "HS256", "k": base64("secret") });

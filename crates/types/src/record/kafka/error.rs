@@ -69,7 +69,7 @@ pub enum Error {
         limit: usize,
     },
     /// One record has too many headers.
-    #[error("record {index} has {count} headers, limit {max}", max = limits::RECORD_MAX_HEADERS)]
+    #[error("record {index} has {count} headers, limit {max}", max = limits::KAFKA_RECORD_MAX_HEADERS)]
     TooManyHeaders {
         /// The record's index in the batch.
         index: u32,

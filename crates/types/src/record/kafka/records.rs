@@ -56,7 +56,7 @@ impl<'a> Records<'a> {
         let offset_delta = fields.unsigned()?;
         let (key, value) = (fields.nullable_bytes()?, fields.nullable_bytes()?);
         let count = fields.unsigned()? as usize;
-        if count > limits::RECORD_MAX_HEADERS {
+        if count > limits::KAFKA_RECORD_MAX_HEADERS {
             return Err(Error::TooManyHeaders { index, count });
         }
         self.headers.clear();

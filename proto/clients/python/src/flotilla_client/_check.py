@@ -12,7 +12,7 @@ DAY = 86_400
 INT64_MAX = 2**63 - 1
 _NAME = re.compile(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}")
 _ID = re.compile(r"[^\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]+")
-_ID_MAX_BYTES = 249
+_ID_MAX_BYTES = 1024
 
 
 def invalid(what: str, value: object, expected: str) -> InvalidArgumentError:

@@ -1,6 +1,6 @@
 //! Chooses the partition from which a stream receives its next records.
 
-use super::{Receiver, Room};
+use super::{LOOK_EVERY, Receiver, Room};
 use crate::queue::delivery::AcquireRequest;
 use crate::queue::delivery::fairness::Spread;
 use crate::queue::delivery::isolation::{GetLoad, Load};
@@ -48,7 +48,11 @@ impl Receiver {
     ) -> Result<Vec<Delivery>, Error> {
         let mut pending = self.offer.lock().await;
         if pending.is_none() {
-            let queues = self.queues.iter().filter(|queue| is_selected(queue)).cloned().collect();
+            // A share session has all partitions of its node, and requests their records in every fetch.
+            let may_skip =
+                |queue: &QueuePartition| self.worker.is_share_consumer && queue.is_idle(LOOK_EVERY);
+            let queues =
+                self.queues.iter().filter(|queue| !may_skip(queue) && is_selected(queue)).cloned().collect();
             *pending = self.choose(room, queues).await?;
         }
         drop(first);

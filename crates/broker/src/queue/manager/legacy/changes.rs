@@ -178,7 +178,7 @@ impl QueueManager {
         let Some(time) = settings.start_after else {
             return Ok(Some(Command::Create { group, settings, policy, paused_until, now }));
         };
-        let start = self.log.offset_after(shard, time).await?;
+        let start = self.start_offset(shard, &group, time).await?;
         Ok(Some(Command::CreateAt { group, settings, policy, paused_until, start, now }))
     }
 }

@@ -1,7 +1,9 @@
 //! Every kind of credential on the Kafka port, in every `auth.mode` and with every setting of a listener.
 
 use super::{dev_with, rule, token, topic};
-use crate::config::{Anonymous, AuthMode, ListenerSettings, ListenerTls, Openid, kafka_listeners};
+use crate::config::{
+    Anonymous, AuthMode, Credential, ListenerSettings, ListenerTls, Openid, kafka_listeners,
+};
 use crate::testing::{Certificates, Issuer, PROGRESS};
 use bytes::BufMut;
 use flotilla_broker::access::scram::derive;
@@ -36,8 +38,13 @@ async fn call(stream: &mut Stream, key: u8, body: &[u8]) -> Option<Vec<u8>> {
 /// Logs in with PLAIN if there is a token. Returns the topics in Metadata, or how the client was refused.
 async fn visible_topics(mut stream: Stream, token: Option<&str>) -> String {
     if let Some(token) = token {
-        if call(&mut stream, 17, b"\0\x05PLAIN").await.is_none() {
-            return "closed".to_owned();
+        match call(&mut stream, 17, b"\0\x05PLAIN").await {
+            None => return "closed".to_owned(),
+            Some(refusal) if refusal[1] != 0 => {
+                let names = String::from_utf8_lossy(&refusal[6..]).replace(char::is_control, "");
+                return format!("error {}, use {names}", refusal[1]);
+            }
+            Some(_) => {}
         }
         let message = format!("\0user\0{token}");
         let body = [&(message.len() as u32).to_be_bytes()[..], message.as_bytes()].concat();
@@ -118,6 +125,8 @@ async fn each_listener_applies_its_own_settings_in_every_mode() {
     const GUEST: &str = "public guests";
     const USER: &str = "public members users";
     const CERT: &str = "public members mapped";
+    const ONLY_SCRAM: &str = "error 33, use SCRAM-SHA-512";
+    const NO_SASL: &str = "error 33, use ";
     let (ours, theirs) = (Certificates::new(), Certificates::new());
     let (tls, password) = (Some(ours.client()), Some("secret"));
     let clients = [
@@ -134,6 +143,11 @@ async fn each_listener_applies_its_own_settings_in_every_mode() {
         |anonymous, tls| ListenerSettings { anonymous: Some(anonymous), tls, ..ListenerSettings::default() };
     let flotilla_tls::Config { certificate, key, ca, .. } = theirs.node("127.0.0.1", Require::Tls);
     let own = ListenerSettings { certificate, key, ..set(Refuse, None) };
+    let only = |credentials: &[Credential], anonymous| ListenerSettings {
+        credentials: Some(credentials.iter().copied().collect()),
+        anonymous,
+        ..ListenerSettings::default()
+    };
     for (mode, login, inherited) in [
         (AuthMode::Off, FULL, [NO, NO, FULL, FULL, FULL, FULL, NO, NO]),
         (AuthMode::Optional, USER, [NO, NO, FULL, USER, FULL, FULL, NO, NO]),
@@ -148,6 +162,10 @@ async fn each_listener_applies_its_own_settings_in_every_mode() {
             ("mutual", set(Refuse, Some(Mutual)), [NO, NO, NO, NO, CERT, NO, NO, NO]),
             ("own", own.clone(), [NO, NO, NO, NO, NO, NO, USER, NO]),
             ("ca", ListenerSettings { ca: ca.clone(), ..own.clone() }, [NO, NO, NO, NO, NO, NO, USER, CERT]),
+            ("a", only(&[Credential::Plain], None), [NO, NO, NO, USER, NO, NO, NO, NO]),
+            ("b", only(&[Credential::ScramSha512], None), [NO, NO, NO, ONLY_SCRAM, NO, NO, NO, NO]),
+            ("c", only(&[Credential::Certificate], None), [NO, NO, NO, NO_SASL, CERT, NO, NO, NO]),
+            ("d", only(&[Credential::Anonymous], Some(Acls)), [NO, NO, GUEST, NO_SASL, GUEST, GUEST, NO, NO]),
         ];
         let dev = dev_with(|config| {
             for (name, settings, _) in &table {
