@@ -192,7 +192,8 @@ async fn a_limit_does_not_apply_or_has_an_error_that_clients_do_not_retry() {
     let mut config =
         Config { fetch_max_partitions: 2, replicas_max: 100, default_partitions: 200, ..testing::config() };
     (config.groups.coordinators, config.groups.members_max) = (1, 1);
-    (config.groups.offsets_bytes, config.transactions.ids_max) = (flotilla_types::ByteSize(1 << 20), 2);
+    (config.groups.offsets_bytes, config.transactions.ids_max) =
+        (flotilla_types::bytesize::ByteSize(1 << 20), 2);
     let mut wrong = Vec::new();
     for (limit, expected) in [
         ("batch size", Some(Code::MessageTooLarge)),

@@ -210,7 +210,7 @@ async fn an_invalid_exchange_closes_the_connection() {
     handshake(&mut repeated, 1, "PLAIN").await;
     produce(&mut late).await;
     for (mut client, mechanism, code, reason) in [
-        (Tokens::connect(&first), "GSSAPI", 33, "use SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER"),
+        (Tokens::connect(&first), "GSSAPI", 33, "has PLAIN, OAUTHBEARER, SCRAM-SHA-256, SCRAM-SHA-512"),
         (repeated, "PLAIN", 34, "must precede"),
         (late, "PLAIN", 34, "must precede"),
         (session(&first, "1").await, "OAUTHBEARER", 34, "expected PLAIN"),

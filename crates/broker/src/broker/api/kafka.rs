@@ -198,16 +198,6 @@ impl Broker {
             CoordinatorKey::Transaction(id) => TransactionalId::new(id).map(|id| id.coordinator(count)),
         };
         let shard = shard.map_err(|error| Failure::new(Reason::InvalidArgument, error.to_string()))?;
-        if let Err(denied) = self.core.require_id_levels([key.resource().id_level()]) {
-            // Clients would retry the other errors of this request without reporting them.
-            let failure = denied.describe();
-            let is_final = failure.reason == Reason::UnsupportedVersion;
-            return Err(if is_final {
-                Failure::new(Reason::InvalidArgument, failure.message)
-            } else {
-                failure
-            });
-        }
         let unavailable = |why: &str| {
             Failure::new(Reason::CoordinatorLoading, format!("the coordinator of {} {why}", key.resource()))
         };

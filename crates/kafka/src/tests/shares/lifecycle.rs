@@ -2,7 +2,8 @@
 
 use super::*;
 use flotilla_broker::testing::Cluster;
-use flotilla_types::FeatureLevel;
+use flotilla_types::record::kafka::testing::batch as timed_batch;
+use flotilla_types::{Clock, FeatureLevel};
 
 const LOCK: GroupConfig = ("share.record.lock.duration.ms", "60000");
 
@@ -19,7 +20,8 @@ async fn the_offset_reset_applies_when_a_group_first_subscribes_to_a_topic() {
         consumer.subscribe(&["first"]).await;
         assert_eq!(consumer.client.call(1, &heartbeat(-1)).await.error_code, 0);
         consumer.node.skip(120 * SECOND);
-        assert_eq!(consumer.client.produce(&produce_request(0, batch("f"))).await, (0, 5));
+        let recent = timed_batch(&["f"], consumer.node.clock.wall(), None).to_vec();
+        assert_eq!(consumer.client.produce(&produce_request(0, recent)).await, (0, 5));
         sleep(SECOND).await;
         consumer.configure((EARLIEST.0, later)).await;
         consumer.subscribe(&[TOPIC, "first"]).await;

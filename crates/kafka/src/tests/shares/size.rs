@@ -14,7 +14,11 @@ fn open(topic: Uuid, partitions: i32) -> ShareFetchRequest {
 #[tokio::test(start_paused = true)]
 async fn a_session_has_all_partitions_or_is_refused_with_a_warning() {
     // The sessions may have 8,192 partitions together. Those that do not exist count too.
-    let config = Config { fetch_max_partitions: 2, read_bytes: flotilla_types::ByteSize(32 << 20), ..testing::config() };
+    let config = Config {
+        fetch_max_partitions: 2,
+        read_bytes: flotilla_types::bytesize::ByteSize(32 << 20),
+        ..testing::config()
+    };
     let (node, mut client) = groups::start_with(config).await;
     node.await_level(flotilla_types::FeatureLevel::LATEST).await;
     let topic = subscribe(&mut client, &[TOPIC]).await;

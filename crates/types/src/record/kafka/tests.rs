@@ -116,7 +116,7 @@ fn invalid_batches_are_rejected() {
         (records(&[14, 0, 0, 0, 1, 1, 0, 0]), "malformed"),
         (records(&[16, 0, 0, 0, 1, 1, 2, 1, 1]), "malformed"),
         (records(&[0xff; 11]), "malformed"),
-        (records(&[14, 0, 0, 0, 1, 1, 0xd2, 0x0f]), "1001 headers"),
+        (records(&[16, 0, 0, 0, 1, 1, 0xc2, 0x9a, 0x0c]), "100001 headers"),
         (batch(&[&"x".repeat(limits::BODY_MAX_BYTES)], 0, None), "bytes, limit"),
     ] {
         let message = check(&wire).unwrap_err().to_string();

@@ -139,11 +139,14 @@ async fn share_fetch(Cell { broker, caller, topic, queue, .. }: &Cell) -> Respon
     broker.permit_share_session(caller, queue).map_err(text)?;
     let mut session = broker.open_share_session(caller, queue.clone(), &MemberId::new("m").unwrap());
     session
-        .add([SharePartition {
-            topic: topic.clone(),
-            topic_id: broker.routes().topics[topic].id,
-            partition: FIRST,
-        }].into())
+        .add(
+            [SharePartition {
+                topic: topic.clone(),
+                topic_id: broker.routes().topics[topic].id,
+                partition: FIRST,
+            }]
+            .into(),
+        )
         .unwrap();
     let acquired =
         session.fetch(caller, ROOM, MAX_WAIT).await.0.into_values().next().transpose().map_err(text)?;
