@@ -5,6 +5,8 @@
 
 mod take;
 
+pub(in crate::queue) use take::Round;
+
 use super::filter::check_requested;
 use super::offer::{Offer, Worker};
 use crate::context::Context;
@@ -321,7 +323,7 @@ impl Receiver {
                 continue;
             }
             let (mut reset, scans) = (self.is_idle.subscribe(), self.scan_positions());
-            match self.take_in_turn(first.take(), room, |_| true).await {
+            match self.take_in_turn(first.take(), room, None).await {
                 Ok(records) if records.is_empty() => {
                     if self.options.credit_limits && self.had_no_credit.swap(false, Ordering::Relaxed) {
                         return Ok(Event::Empty);

@@ -13,7 +13,7 @@ use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::fetch::FetchedBatch;
 use crate::queue::QueueManager;
-use crate::queue::delivery::receive::{Event, Receiver, Room};
+use crate::queue::delivery::receive::{Event, Receiver, Room, Round};
 use crate::queue::partition::QueuePartition;
 use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
@@ -226,7 +226,7 @@ impl ShareSession {
         }
         let (mut room, mut bytes) = (room, 0);
         let mut next = self.first_records(room, wait).await;
-        let until = manager.clock.monotonic().plus(STEP_TIME);
+        let (until, mut round) = (manager.clock.monotonic().plus(STEP_TIME), None);
         while let Ok(deliveries) = &mut next
             && !deliveries.is_empty()
         {
@@ -236,7 +236,7 @@ impl ShareSession {
             bytes += size;
             results.extend(self.acquire(std::mem::take(deliveries)).await);
             if room.records > 0 && room.bytes > 0 && manager.clock.monotonic() < until {
-                next = self.receiver.take(room, |queue| !results.contains_key(&partition_of(queue))).await;
+                next = self.more_records(&mut round, room, &results).await;
             }
         }
         if let Err(denied) = manager.recheck(&self.receiver.context) {
@@ -321,7 +321,7 @@ impl ShareSession {
 
     /// The wait does not limit the first attempt, which may have to read the log.
     async fn first_records(&mut self, room: Room, wait: Duration) -> Result<Vec<Delivery>, Error> {
-        let ready = self.receiver.take(room, |_| true).await?;
+        let ready = self.receiver.take(room).await?;
         if !ready.is_empty() {
             return Ok(ready);
         }
@@ -337,8 +337,23 @@ impl ShareSession {
         match tokio::time::timeout(wait, next).await {
             Ok(result) => result,
             // Completes a delivery whose leases are being committed.
-            Err(_) => self.receiver.take(room, |_| false).await,
+            Err(_) => self.receiver.take_next(&mut Round::default(), room).await,
         }
+    }
+
+    /// The records of a partition that is not in the response yet. The first call starts the round.
+    async fn more_records(&self, round: &mut Option<Round>, room: Room, results: &Results<Acquired>) -> Result<Vec<Delivery>, Error> {
+        let round = match round {
+            Some(round) => round,
+            None => round.insert(self.receiver.start_round(|queue| !results.contains_key(&partition_of(queue))).await?),
+        };
+        self.receiver.take_next(round, room).await
+    }
+
+    fn partition_at(&self, shard: ShardId) -> Option<SharePartition> {
+        let routes = self.manager.routes();
+        let (topic, partition, _) = routes.of_shard(shard)?;
+        Some(SharePartition { topic: topic.name.clone(), topic_id: topic.id, partition })
     }
 
     /// Records the deliveries of one partition, and reads their batches.
@@ -346,9 +361,8 @@ impl ShareSession {
         &mut self,
         mut deliveries: Vec<Delivery>,
     ) -> Option<(SharePartition, Result<Acquired, Failure>)> {
-        let shard = DeliveryId::decode(&deliveries.first()?.id)?.shard;
-        let (partition, state) =
-            self.partitions.iter_mut().find(|(_, state)| state.shard() == Some(shard))?;
+        let partition = self.partition_at(DeliveryId::decode(&deliveries.first()?.id)?.shard)?;
+        let state = self.partitions.get_mut(&partition)?;
         // Clients skip the records of a range that is out of order.
         deliveries.sort_unstable_by_key(|delivery| delivery.offset);
         state.delivered.extend(deliveries.iter().map(|delivery| (delivery.offset, delivery.id.clone())));
@@ -374,7 +388,7 @@ impl ShareSession {
                 Err(error.describe())
             }
         };
-        Some((partition.clone(), result))
+        Some((partition, result))
     }
 
     /// Reports an error of the receiver for the partitions that have moved or, if none has, for all without records.
@@ -393,7 +407,7 @@ impl ShareSession {
 
     fn remove_lost(&mut self, ids: &[Bytes]) {
         for (id, decoded) in ids.iter().filter_map(|id| Some((id, DeliveryId::decode(id)?))) {
-            let state = self.partitions.values_mut().find(|state| state.shard() == Some(decoded.shard));
+            let state = self.partition_at(decoded.shard).and_then(|partition| self.partitions.get_mut(&partition));
             if let Some(state) = state.filter(|state| state.delivered.get(&decoded.offset) == Some(id)) {
                 state.delivered.remove(&decoded.offset);
             }

@@ -29,31 +29,41 @@ const ISOLATION_BACKOFF_MS: u64 = 250;
 /// How long one request suspends a worker that drains. It covers that backoff and the next request.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 
+/// The partitions that a stream asks for records, in order.
+#[derive(Default)]
+pub(in crate::queue) struct Round {
+    turns: std::vec::IntoIter<Turn<Arc<QueuePartition>>>,
+    spread: Spread,
+    /// Whether the worker is free for an isolated job.
+    is_idle: bool,
+    /// The number of earlier requests in a row that were outranked.
+    outranked: u32,
+}
+
 impl Receiver {
-    /// The records that are ready now in one of the selected partitions, or those of a call that was dropped.
-    pub(in crate::queue) async fn take(
-        &self,
-        room: Room,
-        is_selected: impl Fn(&QueuePartition) -> bool,
-    ) -> Result<Vec<Delivery>, Error> {
-        self.take_in_turn(None, room, is_selected).await
+    /// The records that are ready now in one of the partitions, or those of a call that was dropped.
+    pub(in crate::queue) async fn take(&self, room: Room) -> Result<Vec<Delivery>, Error> {
+        self.take_in_turn(None, room, None).await
     }
 
-    /// Like `take`. The next waiting worker is woken before the commit, so that their leases can share a log entry.
+    /// Like `take`, from the next partition of a round that has records. It does not visit all partitions again.
+    pub(in crate::queue) async fn take_next(&self, round: &mut Round, room: Room) -> Result<Vec<Delivery>, Error> {
+        self.take_in_turn(None, room, Some(round)).await
+    }
+
+    /// The next waiting worker is woken before the commit, so that their leases can share a log entry.
     pub(super) async fn take_in_turn(
         &self,
         first: Option<First>,
         room: Room,
-        is_selected: impl Fn(&QueuePartition) -> bool,
+        round: Option<&mut Round>,
     ) -> Result<Vec<Delivery>, Error> {
         let mut pending = self.offer.lock().await;
         if pending.is_none() {
-            // A share session has all partitions of its node, and requests their records in every fetch.
-            let may_skip =
-                |queue: &QueuePartition| self.worker.is_share_consumer && queue.is_idle(LOOK_EVERY);
-            let queues =
-                self.queues.iter().filter(|queue| !may_skip(queue) && is_selected(queue)).cloned().collect();
-            *pending = self.choose(room, queues).await?;
+            *pending = match round {
+                Some(round) => self.choose(round, room).await?,
+                None => self.choose(&mut self.start_round(|_| true).await?, room).await?,
+            };
         }
         drop(first);
         let Some(offer) = pending.as_mut() else { return Ok(Vec::new()) };
@@ -68,7 +78,11 @@ impl Receiver {
         Some(OUTRANKED_BACKOFF * (1 << doublings.min(DOUBLINGS_MAX)))
     }
 
-    async fn choose(&self, room: Room, mut queues: Vec<Arc<QueuePartition>>) -> Result<Option<Offer>, Error> {
+    /// Orders the selected partitions. The round is empty if the worker must not receive records now.
+    pub(in crate::queue) async fn start_round(&self, is_selected: impl Fn(&QueuePartition) -> bool) -> Result<Round, Error> {
+        // A share session has all partitions of its node, and requests their records in every fetch.
+        let may_skip = |queue: &QueuePartition| self.worker.is_share_consumer && queue.is_idle(LOOK_EVERY);
+        let mut queues: Vec<_> = self.queues.iter().filter(|queue| !may_skip(queue) && is_selected(queue)).cloned().collect();
         let holdings = self.queues.iter().map(|queue| queue.table.lock().holdings(self.worker.holder));
         let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
         let outranked = self.outranked.swap(0, Ordering::Relaxed);
@@ -78,7 +92,7 @@ impl Receiver {
             back_off();
         }
         if queues.is_empty() || is_alone || (held > 0 && may_isolate && self.must_drain(false)) {
-            return Ok(None);
+            return Ok(Round::default());
         }
         let mut is_idle = held == 0 && may_isolate;
         if is_idle && queues.iter().any(|queue| self.is_isolated_next(queue)) {
@@ -88,7 +102,7 @@ impl Receiver {
             back_off();
             queues.retain(|queue| is_idle && self.is_isolated_next(queue));
             if queues.is_empty() {
-                return Ok(None);
+                return Ok(Round::default());
             }
         }
         let (first, priorities) = (self.next.fetch_add(1, Ordering::Relaxed), self.priorities().await?);
@@ -96,12 +110,15 @@ impl Receiver {
         let has_isolated =
             |queue: &Arc<QueuePartition>| held == 0 && queue.table.lock().has_isolated(self.options.side);
         let turns = priorities.turns(queues, first, |queue| [queue.id()], has_isolated);
-        let spread = self.spread().await?;
-        for Turn { source: queue, min_priority, is_outranked } in turns {
-            let (left_out, priority) = spread.draw(queue.id());
+        Ok(Round { turns: turns.into_iter(), spread: self.spread().await?, is_idle, outranked })
+    }
+
+    async fn choose(&self, round: &mut Round, room: Room) -> Result<Option<Offer>, Error> {
+        while let Some(Turn { source: queue, min_priority, is_outranked }) = round.turns.next() {
+            let (left_out, priority) = round.spread.draw(queue.id());
             if is_outranked {
-                back_off();
-            } else if spread != Spread::default() {
+                self.outranked.store(round.outranked.saturating_add(1), Ordering::Relaxed);
+            } else if round.spread != Spread::default() {
                 // No local event reports the next draw.
                 self.outranked.fetch_max(1, Ordering::Relaxed);
             }
@@ -110,7 +127,7 @@ impl Receiver {
                 records: room.records.min(RECORDS_MAX),
                 bytes: room.bytes.min(record_budget(room.records)),
                 allow_oversized: true,
-                is_idle,
+                is_idle: round.is_idle,
                 stream: Some(self.number),
                 lease: None,
                 min_priority: min_priority.max(priority),
@@ -126,6 +143,10 @@ impl Receiver {
                 }
                 self.manager.recheck(&self.context)?;
                 offer.propose(&self.worker);
+                if round.is_idle {
+                    // The job may be an isolated one.
+                    *round = Round::default();
+                }
                 return Ok(Some(offer));
             }
         }
