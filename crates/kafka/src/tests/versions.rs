@@ -155,7 +155,7 @@ async fn an_unknown_version_of_api_versions_gets_the_supported_ranges() {
             (1, 4, 16),
             (2, 1, 7),
             (3, 0, 12),
-            (10, 0, 4),
+            (10, 0, 6),
             (8, 2, 9),
             (9, 1, 9),
             (11, 0, 9),

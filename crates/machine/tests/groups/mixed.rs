@@ -103,7 +103,10 @@ fn a_group_is_converted_in_any_state_and_keeps_its_generation() {
         world.apply(leave(9)).unwrap();
         assert_eq!(world.status(), (State::PreparingRebalance, 2, 2));
         let owned = [0, 1].map(|partition| (topic(1), PartitionId(partition)));
-        assert_eq!(world.classic().members()[&member(0)].assignment(), &classic::encode_assignment(&owned));
+        // Every version stores empty user data.
+        let sent = classic::encode_assignment(&owned);
+        let stored = [sent.strip_suffix(&[0xff; 4]).unwrap(), &[0; 4]].concat();
+        assert_eq!(world.classic().members()[&member(0)].assignment(), &stored);
         assert_eq!(world.apply(classic_join(join(0), true)), Err(Error::RebalanceInProgress.into()));
     }
 }
