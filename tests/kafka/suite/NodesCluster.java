@@ -304,7 +304,7 @@ final class NodesCluster implements ClusterInstance {
     @Override
     public void waitTopicDeletion(String topic) throws InterruptedException {
         try (var admin = admin()) {
-            TestUtils.waitForCondition(() -> !admin.listTopics().names().get().contains(topic), WAIT_MS, topic + " still exists");
+            TestUtils.waitForCondition(() -> !admin.listTopics().names().get().contains(topic), WAIT_MS, topic + " remains");
         }
     }
 

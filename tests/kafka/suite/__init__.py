@@ -1,0 +1,1 @@
+"""Runs Apache Kafka's own client tests for client_suite.py."""

@@ -110,7 +110,10 @@ class Servers(Nodes):
             time.sleep(0.02)
 
     def restart(self, nodes: list[int]) -> None:
-        """Waits for their Kafka ports. Nodes without a majority would not become ready."""
+        """Waits until the whole cluster is ready, or only for the Kafka ports of a part, which may have no majority."""
+        if len(nodes) == len(self.ids):
+            self.control("up")
+            return
         for node in nodes:
             home = self._home(node)
             with (home / "log").open("a") as log:
