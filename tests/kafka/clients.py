@@ -11,7 +11,7 @@ copy NAME GROUP OUTPUT copies values to the same partition of OUTPUT in transact
                        Every third batch is aborted and repeated. The transactional id is OUTPUT-NAME
 
 With DRIVER_GROUP_PROTOCOL=consumer, members use KIP-848 and the server's session timeout. MODE can then also be regex, which
-subscribes to all topics that start with TOPIC.
+subscribes to all topics that start with TOPIC. With DRIVER_ASSIGNOR, a classic member offers only the assignor of that name.
 """
 
 import os
@@ -42,6 +42,9 @@ class Client:
 
     def using(self, credentials: Credentials) -> "Client":
         return replace(self, command=["env", *credentials.variables, *self.command])
+
+    def with_assignor(self, name: str) -> "Client":
+        return replace(self, command=["env", f"DRIVER_ASSIGNOR={name}", *self.command])
 
     @contextmanager
     def start(self, *arguments: object) -> Iterator[subprocess.Popen[str]]:
@@ -106,7 +109,7 @@ CONSUMER_PROTOCOL_CLIENTS = {
     f"{name}-kip848": Client(["env", "DRIVER_GROUP_PROTOCOL=consumer", *CLIENTS[name].command], FEATURES - {"static"})
     for name in ("confluent-kafka", "franz-go", f"java-{JAVA_VERSIONS[-1]}")
 }
-# kafka-go has no idempotent producer, and only the command consume.
+# kafka-go has no idempotent producer, and only the commands consume and member.
 READERS = CLIENTS | {"kafka-go": Client([f"{INSTALLED}/go-driver", "kafka-go"], frozenset({"consume"}))}
 GROUP_CLIENTS = CLIENTS | CONSUMER_PROTOCOL_CLIENTS
 SHARE_CLIENTS = {"confluent-kafka": _python("share"), "franz-go": CLIENTS["franz-go"], "java": java("applications", "Share")}

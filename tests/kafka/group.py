@@ -13,11 +13,13 @@ from clients import CONSUMER_PROTOCOL_CLIENTS, Client
 from history import History
 from nodes import Nodes
 from rows import FIRST_TIMESTAMP, PARTITIONS, Row
+from waiting import waiting_for
 
 
 class Group:
-    def __init__(self, nodes: Nodes, client: Client, directory: Path) -> None:
-        self.nodes, self.client, self.topic = nodes, client, nodes.create_topic()
+    def __init__(self, nodes: Nodes, client: Client, directory: Path, partitions: int = PARTITIONS) -> None:
+        self.nodes, self.client, self.topic = nodes, client, nodes.create_topic(partitions=partitions)
+        self.partitions = partitions
         self.name = f"eu/billing +{self.topic}"
         self.history = History(directory / "history.log", self.name, "lost" in client.features)
         self.members: dict[int, subprocess.Popen[bytes]] = {}
@@ -63,11 +65,12 @@ class Group:
             owners = self.owners()
             sizes = [len(owners.get(name, ())) for name in self.members]
             assigned = sorted(partition for owned in owners.values() for partition in owned)
-            if assigned != list(range(PARTITIONS)) or max(sizes) - min(sizes) > 1:
+            if assigned != list(range(self.partitions)) or max(sizes) - min(sizes) > 1:
                 return False
             return owners.keys() == self.members.keys() or self._is_reconciled()
 
-        self.wait(is_balanced)
+        with waiting_for(lambda: f"a balanced assignment of members {list(self.members)}; they own {self.owners()}"):
+            self.wait(is_balanced)
 
     def _is_reconciled(self) -> bool:
         """With KIP-848, librdkafka does not report an empty first assignment, so only the coordinator knows of it."""
@@ -76,7 +79,7 @@ class Group:
         return [member["state"] for member in self.query("describe --members")] == ["STABLE"] * len(self.members)
 
     def next_row(self) -> Row:
-        offset, partition = divmod(len(self.sent), PARTITIONS)
+        offset, partition = divmod(len(self.sent), self.partitions)
         row = Row(partition, offset, FIRST_TIMESTAMP, None, b"%d" % len(self.sent), [])
         self.history.send(row, "invoke")
         self.sent.append(row)
@@ -84,11 +87,11 @@ class Group:
 
     def process(self) -> None:
         """Writes records through gRPC, and waits until the group has committed them."""
-        rows = [self.next_row() for _ in range(20)]
+        rows = [self.next_row() for _ in range(10 * self.partitions)]
         self.nodes.write(self.topic, rows)
         for row in rows:
             self.history.send(row, "ok")
-        self.catch_up(len(self.sent) // PARTITIONS)
+        self.catch_up(len(self.sent) // self.partitions)
 
     @contextmanager
     def producing(self) -> Iterator[None]:
@@ -98,7 +101,7 @@ class Group:
 
             def feed() -> None:
                 while not stop.wait(0.02):
-                    print(*(self.next_row() for _ in range(PARTITIONS)), sep="\n", file=producer.stdin, flush=True)
+                    print(*(self.next_row() for _ in range(self.partitions)), sep="\n", file=producer.stdin, flush=True)
 
             feeding = pool.submit(feed)
             try:
@@ -108,17 +111,18 @@ class Group:
             feeding.result()
             for row, offset in zip(self.sent, producer.communicate()[0].split(), strict=True):
                 self.history.send(row._replace(offset=int(offset)), "ok")
-        self.catch_up(len(self.sent) // PARTITIONS)
+        self.catch_up(len(self.sent) // self.partitions)
 
     def progress(self) -> None:
         """Waits until the group commits records that are sent from now on."""
-        self.catch_up(len(self.sent) // PARTITIONS + 1)
+        self.catch_up(len(self.sent) // self.partitions + 1)
 
     def catch_up(self, offset: int) -> None:
-        self.wait(lambda: min(self.committed()) >= offset)
+        with waiting_for(lambda: f"a commit of offset {offset} in each partition; the members own {self.owners()}"):
+            self.wait(lambda: min(self.committed()) >= offset)
 
     def committed(self) -> list[int]:
-        for partition in range(PARTITIONS):
+        for partition in range(self.partitions):
             self.history.add("committed", "invoke", partition=partition)
         offsets = self.fetch_offsets()
         for partition, offset in enumerate(offsets):
@@ -127,7 +131,7 @@ class Group:
 
     def fetch_offsets(self) -> list[int]:
         found = {int(row["partition"]): int(row["committed_offset"] or 0) for row in self.query("lag")}
-        return [found.get(partition, 0) for partition in range(PARTITIONS)]
+        return [found.get(partition, 0) for partition in range(self.partitions)]
 
     def coordinator(self) -> str:
         return self.query("describe")[0]["coordinator_node_id"]
@@ -147,5 +151,5 @@ class Group:
         for name in list(self.members):
             self.leave(name)
         stored = sum(int(row["end_offset"]) for row in self.query("lag"))
-        self.history.scan(self.nodes.read(self.topic, stored))
+        self.history.scan(self.nodes.read(self.topic, stored), self.partitions)
         self.history.check()

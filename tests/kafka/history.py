@@ -36,9 +36,9 @@ class History:
         value, offset = int(row.value or b""), row.offset if stage == "ok" else None
         self.add("send", stage, partition=row.partition, value=value, order=value, offset=offset)
 
-    def scan(self, rows: list[Row]) -> None:
+    def scan(self, rows: list[Row], partitions: int = PARTITIONS) -> None:
         """Adds the final content of the topic."""
-        for partition in range(PARTITIONS):
+        for partition in range(partitions):
             records = [(row.offset, int(row.value or b"")) for row in rows if row.partition == partition]
             self.add("scan", partition=partition, start=0, end=len(records), records=records)
 

@@ -27,9 +27,9 @@ class Nodes(Cluster):
         self.control("up")
         self.cli("cluster health --exit-when-healthy --timeout 2m")
 
-    def create_topic(self, options: str = "") -> str:
+    def create_topic(self, options: str = "", partitions: int = PARTITIONS) -> str:
         topic = uuid.uuid4().hex
-        self.cli(f"topic create {topic} --partitions {PARTITIONS} {options}")
+        self.cli(f"topic create {topic} --partitions {partitions} {options}")
         return topic
 
     def compact(self, topic: str) -> None:

@@ -8,6 +8,9 @@ from typing import Any
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
 from aiokafka.abc import AbstractTokenProvider
+from aiokafka.coordinator.assignors.range import RangePartitionAssignor
+from aiokafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
+from aiokafka.coordinator.assignors.sticky.sticky_assignor import StickyPartitionAssignor
 
 from credentials import Credentials
 from drivers import main
@@ -15,6 +18,8 @@ from drivers.member import Member
 from drivers.security import python_options
 from drivers.transactions import Batch, Transactions
 from rows import PARTITIONS, Row
+
+ASSIGNORS = (RangePartitionAssignor, RoundRobinPartitionAssignor, StickyPartitionAssignor)
 
 
 @dataclass
@@ -43,7 +48,7 @@ class AioKafka:
 
     def member(self, member: Member) -> None:
         async def run() -> None:
-            consumer = AIOKafkaConsumer(**self._connection(), **member.options)
+            consumer = AIOKafkaConsumer(**self._connection(), **member.options, **member.strategy(*ASSIGNORS))
             consumer.subscribe([self.topic], listener=member.listener(ConsumerRebalanceListener))
             async with consumer:
                 while member.is_running():

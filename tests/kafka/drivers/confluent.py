@@ -144,7 +144,7 @@ class Confluent:
             settings["group.protocol"] = "consumer"
             del settings["session.timeout.ms"], settings["heartbeat.interval.ms"]
         else:
-            settings["partition.assignment.strategy"] = "cooperative-sticky" if member.mode == "cooperative" else "range"
+            settings["partition.assignment.strategy"] = member.assignor or "range"
         return Consumer(self.config(settings | overrides))
 
     def _consumer(self, overrides: dict[str, Any] | None = None) -> Consumer:

@@ -8,6 +8,9 @@ from typing import Any
 
 from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
+from kafka.coordinator.assignors.range import RangePartitionAssignor
+from kafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
+from kafka.coordinator.assignors.sticky.sticky_assignor import StickyPartitionAssignor
 from kafka.errors import KafkaConnectionError, UnknownBrokerIdError
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
@@ -17,6 +20,8 @@ from drivers.member import Member
 from drivers.security import python_options
 from drivers.transactions import Batch, Transactions
 from rows import PARTITIONS, Row
+
+ASSIGNORS = (RangePartitionAssignor, RoundRobinPartitionAssignor, StickyPartitionAssignor, CooperativeStickyAssignor)
 
 
 @dataclass
@@ -40,8 +45,7 @@ class KafkaPython:
                 yield Row(r.partition, r.offset, r.timestamp, r.key, r.value, r.headers)
 
     def member(self, member: Member) -> None:
-        strategy = {"partition_assignment_strategy": [CooperativeStickyAssignor]} if member.mode == "cooperative" else {}
-        with closing(KafkaConsumer(**self._connection(), **member.options, **strategy)) as consumer:
+        with closing(KafkaConsumer(**self._connection(), **member.options, **member.strategy(*ASSIGNORS))) as consumer:
             consumer.subscribe([self.topic], listener=member.listener(ConsumerRebalanceListener))
             while member.is_running():
                 for records in consumer.poll(1000).values():

@@ -25,6 +25,16 @@ class Member:
             **(static if self.mode == "static" else {"session_timeout_ms": 10_000}),
         }
 
+    @property
+    def assignor(self) -> str | None:
+        """None selects the library's default."""
+        return os.environ.get("DRIVER_ASSIGNOR") or ("cooperative-sticky" if self.mode == "cooperative" else None)
+
+    def strategy(self, *assignors: Any) -> dict[str, Any]:
+        """Selects among the assignor classes of kafka-python or aiokafka."""
+        by_name = {assignor.name: assignor for assignor in assignors}
+        return {"partition_assignment_strategy": [by_name[self.assignor]]} if self.assignor else {}
+
     def is_running(self) -> bool:
         return not select.select([sys.stdin], [], [], 0)[0]
 

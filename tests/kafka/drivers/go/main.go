@@ -32,6 +32,10 @@ func main() {
 		segmentioConsume(to, number(os.Args[5]), number(os.Args[6]))
 		return
 	}
+	if os.Args[1] == "kafka-go" && os.Args[4] == "member" {
+		segmentioMember(to, membership{os.Args[5], os.Args[6], os.Args[7]})
+		return
+	}
 	client := map[string]driver{"franz-go": franzDriver(to), "sarama": saramaDriver(to)}[os.Args[1]]
 	switch command, arguments := os.Args[4], os.Args[5:]; command {
 	case "produce":

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +27,21 @@ func (m membership) session() time.Duration {
 		return 2 * time.Minute
 	}
 	return 10 * time.Second
+}
+
+func (m membership) assignor() string {
+	if name := os.Getenv("DRIVER_ASSIGNOR"); name != "" {
+		return name
+	}
+	if m.mode == "cooperative" {
+		return "cooperative-sticky"
+	}
+	return "range"
+}
+
+// selectAssignor returns the member's assignor among those of a library.
+func selectAssignor[T any](m membership, name func(T) string, assignors ...T) T {
+	return assignors[slices.IndexFunc(assignors, func(assignor T) bool { return name(assignor) == m.assignor() })]
 }
 
 func (m membership) changed(event string, topics map[string][]int32) error {
@@ -57,8 +73,9 @@ func (d franzDriver) groupOptions(m membership) []kgo.Opt {
 	}
 	if os.Getenv("DRIVER_GROUP_PROTOCOL") == "consumer" {
 		options = append(options, kgo.ServerSideBalancer())
-	} else if m.mode != "cooperative" {
-		options = append(options, kgo.Balancers(kgo.RangeBalancer()))
+	} else {
+		options = append(options, kgo.Balancers(selectAssignor(m, kgo.GroupBalancer.ProtocolName,
+			kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.StickyBalancer(), kgo.CooperativeStickyBalancer())))
 	}
 	if m.mode == "static" {
 		options = append(options, kgo.InstanceID(m.name))
@@ -107,9 +124,9 @@ func saramaGroupConfig(m membership) *sarama.Config {
 	if m.mode == "static" {
 		config.Consumer.Group.InstanceId = m.name
 	}
-	if m.mode == "cooperative" {
-		config.Consumer.Group.Rebalance.GroupStrategies = []sarama.BalanceStrategy{sarama.NewBalanceStrategyCooperativeSticky()}
-	}
+	config.Consumer.Group.Rebalance.GroupStrategies = []sarama.BalanceStrategy{selectAssignor(m, sarama.BalanceStrategy.Name,
+		sarama.NewBalanceStrategyRange(), sarama.NewBalanceStrategyRoundRobin(),
+		sarama.NewBalanceStrategySticky(), sarama.NewBalanceStrategyCooperativeSticky())}
 	return config
 }
 

@@ -9,17 +9,25 @@ import java.util.stream.Collectors;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.CooperativeStickyAssignor;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.RangeAssignor;
+import org.apache.kafka.clients.consumer.RoundRobinAssignor;
+import org.apache.kafka.clients.consumer.StickyAssignor;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /** The member command of {@link Driver}. */
 record Member(String name, String group, String mode) implements ConsumerRebalanceListener {
+    private static final Map<String, Class<?>> ASSIGNORS = Map.of(
+            "range", RangeAssignor.class, "roundrobin", RoundRobinAssignor.class,
+            "sticky", StickyAssignor.class, "cooperative-sticky", CooperativeStickyAssignor.class);
+
     Map<String, Object> config(String bootstrap) {
         var config = new HashMap<String, Object>(Map.of(
                 "bootstrap.servers", bootstrap, "group.id", group, "auto.offset.reset", "earliest",
                 "auto.commit.interval.ms", 200, "heartbeat.interval.ms", 500, "session.timeout.ms", 10_000));
         if (mode.equals("static")) config.putAll(Map.of("group.instance.id", name, "session.timeout.ms", 120_000));
-        if (mode.equals("cooperative")) config.put("partition.assignment.strategy", CooperativeStickyAssignor.class.getName());
+        var assignor = System.getenv().getOrDefault("DRIVER_ASSIGNOR", mode.equals("cooperative") ? "cooperative-sticky" : null);
+        if (assignor != null) config.put("partition.assignment.strategy", ASSIGNORS.get(assignor).getName());
         if ("consumer".equals(System.getenv("DRIVER_GROUP_PROTOCOL"))) {
             config.put("group.protocol", "consumer");
             config.keySet().removeAll(List.of("heartbeat.interval.ms", "session.timeout.ms", "partition.assignment.strategy"));
