@@ -1,6 +1,7 @@
 """Topics and configs, through admin clients and Kafka's tools."""
 
 import asyncio
+import re
 import uuid
 from typing import Any
 
@@ -62,6 +63,19 @@ def test_kafka_python(nodes: Nodes, admin: AdminClient) -> None:
     client.delete_topics([topic])
     assert topic not in client.list_topics()
     client.close()
+
+
+def test_tools_can_discover_the_kafka_version(nodes: Nodes, admin: AdminClient) -> None:
+    """Kafbat UI enables its features by the config, or by the feature if it cannot read the config."""
+    configs = result(admin.describe_configs([ConfigResource("broker", str(admin.describe_cluster().result().controller.id))]))
+    assert configs["inter.broker.protocol.version"].value.split("-")[0] == "4.3"
+    for version in JAVA_VERSIONS:
+        lines = java(version, "org.apache.kafka.tools.FeatureCommand").run("--bootstrap-server", nodes.bootstrap, "describe")
+        levels = dict(re.findall(r"Feature: (\S+).*FinalizedVersionLevel: (\S+)", "\n".join(lines)))
+        # Version 3.9 does not know the name of level 30.
+        assert levels["metadata.version"] in ("4.3-IV0", "UNKNOWN")
+        # With level 2, producers would use KIP-890.
+        assert levels.get("transaction.version", "0") in ("0", "1")
 
 
 def test_aiokafka(nodes: Nodes, admin: AdminClient) -> None:
