@@ -25,8 +25,5 @@ def scripts() -> Iterator[Scripts]:
 
 
 def _run(cluster: Nodes) -> Iterator[Nodes]:
-    try:
-        cluster.start()
+    with cluster.running():
         yield cluster
-    finally:
-        cluster.control("down")

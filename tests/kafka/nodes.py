@@ -2,10 +2,11 @@
 
 import csv
 import uuid
-from collections.abc import Generator
-from contextlib import closing
+from collections.abc import Generator, Iterator
+from contextlib import closing, contextmanager
 from itertools import islice, takewhile
-from typing import Literal
+from pathlib import Path
+from typing import Literal, Self
 
 import flotilla_client
 from cluster import Cluster
@@ -18,14 +19,23 @@ END = b"end"
 class Nodes(Cluster):
     tls_require = "none"
     auth_mode = "optional"
+    count = 3
 
     @property
     def bootstrap(self) -> str:
-        return ",".join(f"127.0.0.1:{self.port + 300 + index}" for index in range(3))
+        return ",".join(f"127.0.0.1:{self.port + 300 + index}" for index in range(self.count))
 
     def start(self) -> None:
-        self.control("up")
+        self.control("up", str(self.count))
         self.cli("cluster health --exit-when-healthy --timeout 2m")
+
+    @contextmanager
+    def running(self) -> Iterator[Self]:
+        try:
+            self.start()
+            yield self
+        finally:
+            self.control("down")
 
     def create_topic(self, options: str = "", partitions: int = PARTITIONS) -> str:
         topic = uuid.uuid4().hex
@@ -81,6 +91,21 @@ class Nodes(Cluster):
     def _connect(self) -> flotilla_client.Client:
         endpoints, cafile, token = (self.variables[f"FLOTILLA_{name}"] for name in ("ENDPOINTS", "CAFILE", "TOKEN"))
         return flotilla_client.connect(endpoints, cafile=cafile, token=token)
+
+
+class SingleNode(Nodes):
+    """Its memory is independent of the machine's."""
+
+    count = 1
+
+    def __init__(self, directory: Path, memory_bytes: int) -> None:
+        super().__init__(directory)
+        self.variables["FLOTILLA_ENDPOINTS"] = f"127.0.0.1:{self.port}"
+        self.settings = f"[limits]\nmemory_bytes = {memory_bytes}"
+
+    def peak_resident_bytes(self) -> int:
+        pid = int((self.directory / "state/node-1/pid").read_text())
+        return int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) << 10
 
 
 class SecuredNodes(Nodes):

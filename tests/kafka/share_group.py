@@ -10,6 +10,7 @@ settled PARTITION                     the acknowledgements since the last poll h
 
 import json
 import os
+import re
 import subprocess
 import time
 from collections import defaultdict
@@ -24,6 +25,7 @@ from clients import Client
 from drivers.share import verdict
 from nodes import Nodes
 from rows import FIRST_TIMESTAMP, PARTITIONS, Row
+from waiting import waiting_for
 
 MAX_DELIVERIES = 20
 OUTCOMES = {"ACCEPT": "Acknowledge", "RELEASE": "Retry", "REJECT": "Reject"}
@@ -32,8 +34,11 @@ Delivery = dict[str, Any]
 
 
 class ShareGroup:
-    def __init__(self, nodes: Nodes, directory: Path, options: str = "", topic_options: str = "") -> None:
-        self.nodes, self.topic, self.log = nodes, nodes.create_topic(topic_options), directory / "share.log"
+    def __init__(
+        self, nodes: Nodes, directory: Path, options: str = "", topic_options: str = "", partitions: int = PARTITIONS
+    ) -> None:
+        self.nodes, self.topic, self.log = nodes, nodes.create_topic(topic_options, partitions), directory / "share.log"
+        self.partitions = partitions
         self.name = f"share-{self.topic}"
         self.members: dict[int, subprocess.Popen[bytes]] = {}
         self.sent: list[Row] = []
@@ -53,16 +58,20 @@ class ShareGroup:
         for name in list(self.members):
             self.kill(name)
 
+    def write(self, count: int) -> None:
+        """Writes to the partitions in turn."""
+        places = map(divmod, range(len(self.sent), len(self.sent) + count), [self.partitions] * count)
+        rows = [Row(p, at, FIRST_TIMESTAMP, b"%d" % (at % 7), b"%d" % (at * self.partitions + p), []) for at, p in places]
+        self.nodes.write(self.topic, rows)
+        self.sent += rows
+
     @contextmanager
     def producing(self) -> Iterator[None]:
         stop = Event()
 
         def feed() -> None:
             while not stop.wait(0.05):
-                places = map(divmod, range(len(self.sent), len(self.sent) + 20), [PARTITIONS] * 20)
-                rows = [Row(p, at, FIRST_TIMESTAMP, b"%d" % (at % 7), b"%d" % (at * PARTITIONS + p), []) for at, p in places]
-                self.nodes.write(self.topic, rows)
-                self.sent += rows
+                self.write(20)
 
         with ThreadPoolExecutor() as pool:
             feeding = pool.submit(feed)
@@ -76,6 +85,15 @@ class ShareGroup:
         """Waits until each member has settled another record."""
         start = self.log.stat().st_size
         self.wait(lambda: all(f"\n{name} settled " in self.log.read_text()[start:] for name in self.members))
+
+    def receive_all(self) -> None:
+        """Waits until the members have received each record."""
+
+        def received() -> int:
+            return len(set(re.findall(r"record (\d+ \d+) ", self.log.read_text())))
+
+        with waiting_for(lambda: f"{len(self.sent)} records; the members have received {received()}"):
+            self.wait(lambda: received() == len(self.sent))
 
     def wait(self, condition: Callable[[], bool]) -> None:
         while not condition():

@@ -5,12 +5,15 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from confluent_kafka import ShareConsumer
 
 from clients import SHARE_CLIENTS, grpc_worker
 from faults import NODES, kill_node
-from nodes import Nodes
+from nodes import Nodes, SingleNode
 from scripts import Scripts
 from share_group import ShareGroup
+from waiting import waiting_for
+from wire import MIB, wait
 
 
 @pytest.mark.timeout(900)
@@ -55,6 +58,30 @@ def test_order_by_key(nodes: Nodes, tmp_path: Path, client: str) -> None:
         for key in range(7):
             places = [one["place"] for one in group.deliveries() if one["place"][1] % 7 == key]
             assert sorted(places) == sorted(places, key=lambda place: place[0])
+
+
+@pytest.mark.parametrize("client", SHARE_CLIENTS)
+def test_more_partitions_than_a_native_fetch_allows(tmp_path: Path, client: str) -> None:
+    with SingleNode(tmp_path, 1024 * MIB).running() as node, closing(ShareGroup(node, tmp_path, partitions=1100)) as group:
+        group.write(group.partitions)
+        group.join(0, SHARE_CLIENTS[client])
+        group.receive_all()
+        group.check()
+
+
+def test_closing_after_a_leader_change_releases_the_records(nodes: Nodes, tmp_path: Path) -> None:
+    # The leases outlast the test.
+    with closing(ShareGroup(nodes, tmp_path, "--lease-duration 12h", partitions=1)) as group:
+        group.write(10)
+        config = {"bootstrap.servers": nodes.bootstrap, "group.id": group.name, "share.acknowledgement.mode": "explicit"}
+        with ShareConsumer(config) as consumer:
+            consumer.subscribe([group.topic])
+            with waiting_for(lambda: "the first consumer's records"):
+                wait(lambda: any(message.error() is None for message in consumer.poll(0.5)))
+            successor = int(nodes.leader(group.topic)) % nodes.count + 1
+            nodes.cli(f"cluster transfer-leader {group.topic} 0 --to {successor}")
+        group.join(0, SHARE_CLIENTS["confluent-kafka"])
+        group.receive_all()
 
 
 def test_the_script_lists_describes_resets_and_deletes(nodes: Nodes, tmp_path: Path, scripts: Scripts) -> None:
