@@ -1,7 +1,7 @@
 //! Ends the leases of a member that has left its group.
 //!
 //! A session releases only the records of the partitions that its node still leads, because the client also closes it when
-//! it moves on to the next leader. Only the coordinator knows that a member is gone, so it tells all leaders. Its list is
+//! it moves on to the next leader. Only the coordinator knows that a member is gone, so it notifies all leaders. Its list is
 //! not replicated: if it fails, the leases expire.
 
 use super::settlements::{crash, may_be_held, on_close, settle};

@@ -29,7 +29,7 @@ const ISOLATION_BACKOFF_MS: u64 = 250;
 /// How long one request suspends a worker that drains. It covers that backoff and the next request.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 
-/// The partitions that a stream asks for records, in order.
+/// The partitions from which a stream requests records, in order.
 #[derive(Default)]
 pub(in crate::queue) struct Round {
     turns: std::vec::IntoIter<Turn<Arc<QueuePartition>>>,
