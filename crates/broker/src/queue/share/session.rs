@@ -342,10 +342,17 @@ impl ShareSession {
     }
 
     /// The records of a partition that is not in the response yet. The first call starts the round.
-    async fn more_records(&self, round: &mut Option<Round>, room: Room, results: &Results<Acquired>) -> Result<Vec<Delivery>, Error> {
+    async fn more_records(
+        &self,
+        round: &mut Option<Round>,
+        room: Room,
+        results: &Results<Acquired>,
+    ) -> Result<Vec<Delivery>, Error> {
         let round = match round {
             Some(round) => round,
-            None => round.insert(self.receiver.start_round(|queue| !results.contains_key(&partition_of(queue))).await?),
+            None => round.insert(
+                self.receiver.start_round(|queue| !results.contains_key(&partition_of(queue))).await?,
+            ),
         };
         self.receiver.take_next(round, room).await
     }
@@ -407,7 +414,8 @@ impl ShareSession {
 
     fn remove_lost(&mut self, ids: &[Bytes]) {
         for (id, decoded) in ids.iter().filter_map(|id| Some((id, DeliveryId::decode(id)?))) {
-            let state = self.partition_at(decoded.shard).and_then(|partition| self.partitions.get_mut(&partition));
+            let state =
+                self.partition_at(decoded.shard).and_then(|partition| self.partitions.get_mut(&partition));
             if let Some(state) = state.filter(|state| state.delivered.get(&decoded.offset) == Some(id)) {
                 state.delivered.remove(&decoded.offset);
             }

@@ -47,7 +47,11 @@ impl Receiver {
     }
 
     /// Like `take`, from the next partition of a round that has records. It does not visit all partitions again.
-    pub(in crate::queue) async fn take_next(&self, round: &mut Round, room: Room) -> Result<Vec<Delivery>, Error> {
+    pub(in crate::queue) async fn take_next(
+        &self,
+        round: &mut Round,
+        room: Room,
+    ) -> Result<Vec<Delivery>, Error> {
         self.take_in_turn(None, room, Some(round)).await
     }
 
@@ -79,10 +83,14 @@ impl Receiver {
     }
 
     /// Orders the selected partitions. The round is empty if the worker must not receive records now.
-    pub(in crate::queue) async fn start_round(&self, is_selected: impl Fn(&QueuePartition) -> bool) -> Result<Round, Error> {
+    pub(in crate::queue) async fn start_round(
+        &self,
+        is_selected: impl Fn(&QueuePartition) -> bool,
+    ) -> Result<Round, Error> {
         // A share session has all partitions of its node, and requests their records in every fetch.
         let may_skip = |queue: &QueuePartition| self.worker.is_share_consumer && queue.is_idle(LOOK_EVERY);
-        let mut queues: Vec<_> = self.queues.iter().filter(|queue| !may_skip(queue) && is_selected(queue)).cloned().collect();
+        let mut queues: Vec<_> =
+            self.queues.iter().filter(|queue| !may_skip(queue) && is_selected(queue)).cloned().collect();
         let holdings = self.queues.iter().map(|queue| queue.table.lock().holdings(self.worker.holder));
         let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
         let outranked = self.outranked.swap(0, Ordering::Relaxed);
