@@ -401,12 +401,13 @@ impl Samples {
                 except: Some(shard),
                 suspend: Some(Duration::ZERO),
                 since: 0,
+                within: None,
             },
             "Isolated",
         );
         let find = queue::delivery::cancelled::FindCancelled { group: group(), shard, offsets: of([3, 4]) };
         self.add("Queue.FindCancelled", find, [4]);
-        let leases = json!({"group": "g", "shards": [shard], "holder": 7, "has_expired": true});
+        let leases = json!({"group": "g", "shards": [shard], "gone": {"AllExcept": [7]}});
         self.add("Queue.EndLeases", of::<queue::share::departure::EndLeases>(leases), [shard]);
         let tenants = json!({"group": "g", "shards": [shard], "side": "Stable", "holder": 7});
         self.add(

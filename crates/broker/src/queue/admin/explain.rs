@@ -107,7 +107,7 @@ impl QueueGroup {
                 (cause::TENANT_LIMIT, detail)
             }
             Obstacle::FailingTenants { tenants } => (cause::TENANT_FAILING, format!("{available} available, but workers have paused {tenants} of the tenants after consecutive failures")),
-Obstacle::Isolation => (cause::ISOLATED, "a job whose workers crashed or lost its lease is delivered alone, to a worker without other jobs".to_owned()),
+Obstacle::Isolation => (cause::ISOLATED, "a job that crashed, expired or was released with others is delivered alone, to a worker without other jobs".to_owned()),
 Obstacle::Ranges => (
                 cause::LOG_ORDER,
                 format!(

@@ -42,14 +42,17 @@ declare_request! {
         /// When the isolated job became ready.
         #[serde(default, skip_serializing_if = "is_default")]
         since: TimestampMs,
+        /// Only the records that were delivered within this time count. See `Receiver::poll_time`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        within: Option<Duration>,
     }
     wire: Wire::queue("GetLoad", "Load"),
     handle: |request, queues: &QueueManager| -> Load { Ok(queues.load_here(request)) }
 }
 
 impl GetLoad {
-    pub(in crate::queue) fn new(group: &GroupId, holder: Holder) -> Self {
-        Self { group: group.clone(), holder, except: None, suspend: None, since: 0 }
+    pub(in crate::queue) fn new(group: &GroupId, holder: Holder, within: Option<Duration>) -> Self {
+        Self { group: group.clone(), holder, except: None, suspend: None, since: 0, within }
     }
 }
 
@@ -64,17 +67,26 @@ impl QueueManager {
     }
 
     /// Whether a worker drains for an isolated job or runs one. If not, its suspension ends.
-    pub(super) async fn poll_suspension(&self, group: &GroupId, holder: Holder) -> bool {
+    pub(super) async fn poll_suspension(
+        &self,
+        group: &GroupId,
+        holder: Holder,
+        within: Option<Duration>,
+    ) -> bool {
         let Some(found) = self.local.suspensions.get(group, holder) else { return false };
         if self.clock.monotonic() < found.poll_at {
             return true;
         }
-        let load = self.worker_load(GetLoad::new(group, holder)).await;
+        let load = self.worker_load(GetLoad::new(group, holder, within)).await;
         let poll_at = (load == Load::Isolated).then(|| self.clock.monotonic().plus(POLL_INTERVAL));
         self.local.suspensions.update(group, holder, found.number, poll_at)
     }
 
-    fn load_here(&self, GetLoad { group, holder, except, suspend, since }: GetLoad) -> Load {
+    pub(super) fn time_ago(&self, age: Option<Duration>) -> Option<TimestampMs> {
+        age.map(|age| self.clock.wall().saturating_sub_unsigned(age.as_millis() as u64))
+    }
+
+    fn load_here(&self, GetLoad { group, holder, except, suspend, since, within }: GetLoad) -> Load {
         let mut load = Load::Idle;
         if let Some(duration) = suspend {
             let (number, poll_at) = (self.local.next_number(), self.clock.monotonic().plus(duration));
@@ -82,8 +94,8 @@ impl QueueManager {
         }
         for queue in self.local.all() {
             if queue.group == group && Some(queue.id()) != except && queue.is_current() {
-                let table = queue.table.lock();
-                load = load.max(match table.holdings(holder) {
+                let (from, table) = (self.time_ago(within), queue.table.lock());
+                load = load.max(match table.holdings_since(holder, from) {
                     (0, _) => Load::Idle,
                     (_, true) => Load::Isolated,
                     _ if table.has_older_lease(holder, since) => Load::Slow,

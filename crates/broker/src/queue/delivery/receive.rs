@@ -95,6 +95,8 @@ pub struct Receiver {
     /// The worker has jobs of other partitions, so it receives no isolated job here before this time.
     isolation_after: Mutex<Monotonic>,
     opened_at: Monotonic,
+    /// When the current fetch of a share session arrived.
+    fetched_at: Option<Monotonic>,
     /// Which stream this is.
     number: u64,
     options: StreamOptions,
@@ -183,6 +185,7 @@ impl Receiver {
             outranked: AtomicU32::new(0),
             isolation_after: Mutex::default(),
             opened_at: manager.clock.monotonic(),
+            fetched_at: None,
             number,
             options,
             queues: Vec::new(),
@@ -205,8 +208,10 @@ impl Receiver {
         self.join(queue, held).await.map(drop)
     }
 
-    /// Checks deliveries against this caller and the current partitions. A connection may have authenticated again.
-    pub(in crate::queue) fn set_caller(&mut self, context: &Context) {
+    /// Checks the deliveries of a share session's fetch against its caller and the current partitions. A connection may have
+    /// authenticated again.
+    pub(in crate::queue) fn start_fetch(&mut self, context: &Context) {
+        self.fetched_at = Some(self.manager.clock.monotonic());
         let topics = self.queues.iter().map(|queue| Resource::topic(queue.place.topic.as_str()));
         let read = std::iter::once(Resource::group(self.group.as_str())).chain(topics);
         let mut needs: Vec<_> = read.map(|resource| (Permission::Read, resource)).collect();
@@ -235,7 +240,13 @@ impl Receiver {
         let holds = |queue: &Arc<QueuePartition>| queue.table.lock().holdings(self.worker.holder);
         let may_wait =
             |queue: &Arc<QueuePartition>| holds(queue).1 || queue.table.lock().may_wait_for_leases();
-        self.queues.iter().any(|queue| holds(queue).0 > 0) && self.queues.iter().any(may_wait)
+        self.is_suspended()
+            || (self.queues.iter().any(|queue| holds(queue).0 > 0) && self.queues.iter().any(may_wait))
+    }
+
+    /// Whether the worker may run an isolated job of another partition, or drains for one.
+    fn is_suspended(&self) -> bool {
+        self.manager.local.suspensions.get(&self.group, self.worker.holder).is_some()
     }
 
     /// Takes the place of the worker's stream before this one. The records that the worker names stay its own; others

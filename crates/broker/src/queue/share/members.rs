@@ -1,7 +1,7 @@
 //! The members of the share groups that a node coordinates. A new coordinator knows none, and they join again.
 
 use super::configs::Timing;
-use super::departure::Departure;
+use super::departure::{Departure, Gone};
 use crate::access::Denied;
 use crate::core::reserve::{Reserve, Table};
 use crate::queue::types::error::Error;
@@ -122,6 +122,9 @@ pub(super) struct Renewed {
 struct Group {
     epoch: i32,
     checked_at: Monotonic,
+    session_timeout: Duration,
+    /// When the leaders next get the list of members. By then, those of an earlier coordinator have joined or expired.
+    list_at: Monotonic,
     members: BTreeMap<MemberId, ShareMember>,
 }
 
@@ -145,12 +148,18 @@ impl Members {
         if request.epoch == LEAVE {
             self.remove(request);
             // A new coordinator may not know the member.
-            self.add_departures([Departure::new(&request.group, request.member.clone(), now, false)]);
+            self.add_departures([Departure::of(&request.group, request.member.clone(), now, Gone::Left)]);
             return Ok(None);
         }
         self.check_limits(request, reserve)?;
         if request.epoch == JOIN {
-            let new = || Group { epoch: 0, checked_at: now, members: BTreeMap::new() };
+            let new = || Group {
+                epoch: 0,
+                checked_at: now,
+                session_timeout: timing.session_timeout,
+                list_at: now.plus(timing.session_timeout),
+                members: BTreeMap::new(),
+            };
             let member = ShareMember {
                 id: request.member.clone(),
                 epoch: JOIN,
@@ -172,7 +181,8 @@ impl Members {
         if !(JOIN..=member.epoch).contains(&request.epoch) {
             return Err(HeartbeatError::FencedEpoch);
         }
-        member.expires_at = now.plus(timing.session_timeout);
+        (member.expires_at, group.session_timeout) =
+            (now.plus(timing.session_timeout), timing.session_timeout);
         if let Some(topics) = request.topics.as_ref().filter(|topics| **topics != member.topics) {
             (member.topics, member.subscribed_at) = (topics.clone(), wall);
         }
@@ -226,7 +236,11 @@ impl Members {
         self.groups.retain(|id, group| {
             is_coordinator(id) && {
                 let expired = group.members.extract_if(.., |_, member| member.expires_at <= now);
-                departures.extend(expired.map(|(member, _)| Departure::new(id, member, now, true)));
+                departures.extend(expired.map(|(member, _)| Departure::of(id, member, now, Gone::Expired)));
+                if now >= group.list_at {
+                    group.list_at = now.plus(group.session_timeout);
+                    departures.push(Departure::of_all_except(id, group.members.keys()));
+                }
                 !group.members.is_empty()
             }
         });
@@ -242,7 +256,8 @@ impl Members {
     pub fn take_departures(&mut self) -> Vec<Departure> {
         let mut departures = std::mem::take(&mut self.departures);
         departures.retain(|left| {
-            self.groups.get(&left.group).is_none_or(|group| !group.members.contains_key(&left.member))
+            let group = self.groups.get(&left.group).zip(left.member.as_ref());
+            group.is_none_or(|(group, (member, _))| !group.members.contains_key(member))
         });
         departures
     }

@@ -217,7 +217,7 @@ impl ShareSession {
             return (Results::new(), throttle);
         }
         let (mut results, is_complete) = self.join_partitions(context).await;
-        self.receiver.set_caller(context);
+        self.receiver.start_fetch(context);
         self.remove_lost(&self.receiver.take_lost());
         if !is_complete || self.receiver.may_block_itself() {
             wait = wait.min(BLOCKED_WAIT);

@@ -1,10 +1,12 @@
 //! Keeps a bad record from using up the attempts of the records that are delivered with it.
 //!
 //! A crash fails all records of its worker, and a share consumer commonly releases a whole poll for one of its records.
-//! After either, a record's last attempt is delivered alone.
+//! After either, a record's last attempt is delivered alone: to a worker without other records after a crash, and in a poll
+//! without other records after a release.
 
-use super::{Entry, State, Table};
-use flotilla_types::Offset;
+use super::{Entry, Holder, State, Table};
+use crate::queue::types::request::Side;
+use flotilla_types::{Offset, TimestampMs};
 
 /// The default of `isolate_after`.
 const ISOLATE_AFTER: u32 = 3;
@@ -27,6 +29,29 @@ impl Table {
             crashes: self.settings.isolate_after.unwrap_or(ISOLATE_AFTER),
             full_batches: self.policy.max_deliveries.div_ceil(2).max(2),
         }
+    }
+
+    /// Like `holdings`. With a time, the records that were delivered before it do not count, unless a crash has isolated them.
+    pub fn holdings_since(&self, holder: Holder, time: Option<TimestampMs>) -> (usize, bool) {
+        let Some(time) = time else { return self.holdings(holder) };
+        let held = self.held.get(&holder).into_iter().flatten().filter_map(|offset| self.entries.get(offset));
+        held.fold((0, false), |(count, has_alone), entry| {
+            let is_alone = entry.goes_alone(self.limits());
+            let is_recent = matches!(entry.state, State::Leased(lease) if lease.delivered_at >= time);
+            if is_recent || (is_alone && entry.crashes > 0) {
+                (count + 1, has_alone || is_alone)
+            } else {
+                (count, has_alone)
+            }
+        })
+    }
+
+    /// Whether a record that has crashed waits to be delivered alone.
+    pub fn has_crashed_record(&self, side: Side) -> bool {
+        self.lane(side)
+            .alone
+            .iter()
+            .any(|offset| self.entries.get(offset).is_some_and(|entry| entry.crashes > 0))
     }
 
     /// Whether a failure of another record of its worker would dead-letter this one, which was not delivered alone.

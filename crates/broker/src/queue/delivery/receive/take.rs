@@ -29,6 +29,9 @@ const ISOLATION_BACKOFF_MS: u64 = 250;
 /// How long one request suspends a worker that drains. It covers that backoff and the next request.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 
+/// A share consumer fetches only after its application has taken the records that it received this long before.
+const POLL_TIME: Duration = Duration::from_secs(1);
+
 /// The partitions from which a stream requests records, in order.
 #[derive(Default)]
 pub(in crate::queue) struct Round {
@@ -36,6 +39,8 @@ pub(in crate::queue) struct Round {
     spread: Spread,
     /// Whether the worker is free for an isolated job.
     is_idle: bool,
+    /// See [`Receiver::poll_time`].
+    within: Option<Duration>,
     /// The number of earlier requests in a row that were outranked.
     outranked: u32,
 }
@@ -88,10 +93,15 @@ impl Receiver {
         is_selected: impl Fn(&QueuePartition) -> bool,
     ) -> Result<Round, Error> {
         // A share session has all partitions of its node, and requests their records in every fetch.
-        let may_skip = |queue: &QueuePartition| self.worker.is_share_consumer && queue.is_idle(LOOK_EVERY);
+        // A suspension ends only in a round with partitions.
+        let skips = self.worker.is_share_consumer && !self.is_suspended();
+        let may_skip = |queue: &QueuePartition| skips && queue.is_idle(LOOK_EVERY);
         let mut queues: Vec<_> =
             self.queues.iter().filter(|queue| !may_skip(queue) && is_selected(queue)).cloned().collect();
-        let holdings = self.queues.iter().map(|queue| queue.table.lock().holdings(self.worker.holder));
+        let within = self.poll_time();
+        let from = self.manager.time_ago(within);
+        let holdings =
+            self.queues.iter().map(|queue| queue.table.lock().holdings_since(self.worker.holder, from));
         let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
         let outranked = self.outranked.swap(0, Ordering::Relaxed);
         let may_isolate = self.manager.clock.monotonic() >= *self.isolation_after.lock();
@@ -104,9 +114,9 @@ impl Receiver {
         }
         let mut is_idle = held == 0 && may_isolate;
         if is_idle && queues.iter().any(|queue| self.is_isolated_next(queue)) {
-            is_idle = self.drain_other_streams().await;
+            is_idle = self.drain_other_streams(within).await;
         }
-        if self.manager.poll_suspension(&self.group, self.worker.holder).await {
+        if self.manager.poll_suspension(&self.group, self.worker.holder, within).await {
             back_off();
             queues.retain(|queue| is_idle && self.is_isolated_next(queue));
             if queues.is_empty() {
@@ -118,7 +128,7 @@ impl Receiver {
         let has_isolated =
             |queue: &Arc<QueuePartition>| held == 0 && queue.table.lock().has_isolated(self.options.side);
         let turns = priorities.turns(queues, first, |queue| [queue.id()], has_isolated);
-        Ok(Round { turns: turns.into_iter(), spread: self.spread().await?, is_idle, outranked })
+        Ok(Round { turns: turns.into_iter(), spread: self.spread().await?, is_idle, within, outranked })
     }
 
     async fn choose(&self, round: &mut Round, room: Room) -> Result<Option<Offer>, Error> {
@@ -145,7 +155,7 @@ impl Receiver {
             let (manager, source) = (Arc::clone(&self.manager), Arc::clone(&queue));
             let mut offer = self.in_task(async move { manager.offer(&source, &request).await }).await??;
             if !offer.deliveries.is_empty() {
-                if self.must_withdraw(&queue).await {
+                if self.must_withdraw(&queue, round.within).await {
                     self.postpone_isolation();
                     return Ok(None);
                 }
@@ -159,6 +169,15 @@ impl Receiver {
             }
         }
         Ok(None)
+    }
+
+    /// The age of the oldest records that could share a poll with the next ones, unless all of the worker's records count.
+    /// Older ones may be long jobs, or have been dropped at a leader change, and must not block a last attempt.
+    fn poll_time(&self) -> Option<Duration> {
+        let has_crashed =
+            |queue: &Arc<QueuePartition>| queue.table.lock().has_crashed_record(self.options.side);
+        let fetched_at = self.fetched_at.filter(|_| !self.queues.iter().any(has_crashed))?;
+        Some(self.manager.clock.monotonic().since(fetched_at) + POLL_TIME)
     }
 
     fn is_isolated_next(&self, queue: &QueuePartition) -> bool {
@@ -176,9 +195,9 @@ impl Receiver {
     }
 
     /// Returns whether the worker is idle in all partitions. If not, it may be suspended until it is.
-    async fn drain_other_streams(&self) -> bool {
+    async fn drain_other_streams(&self, within: Option<Duration>) -> bool {
         let since = self.first_isolated().unwrap_or(0);
-        let request = || GetLoad { since, ..GetLoad::new(&self.group, self.worker.holder) };
+        let request = || GetLoad { since, ..GetLoad::new(&self.group, self.worker.holder, within) };
         let load = self.manager.worker_load(request()).await;
         if load == Load::Idle {
             return true;
@@ -191,14 +210,14 @@ impl Receiver {
     }
 
     /// Whether the partition's offer could put an isolated job and a job of another partition on the worker.
-    async fn must_withdraw(&self, queue: &QueuePartition) -> bool {
+    async fn must_withdraw(&self, queue: &QueuePartition, within: Option<Duration>) -> bool {
         let (manager, holder) = (&self.manager, self.worker.holder);
-        let is_isolated = queue.table.lock().holdings(holder).1;
+        let is_isolated = queue.table.lock().holdings_since(holder, manager.time_ago(within)).1;
         if !is_isolated {
-            return manager.local.suspensions.get(&self.group, holder).is_some();
+            return self.is_suspended();
         }
         let (except, suspend) = (Some(queue.id()), Some(Duration::ZERO));
-        manager.worker_load(GetLoad { except, suspend, ..GetLoad::new(&self.group, holder) }).await
+        manager.worker_load(GetLoad { except, suspend, ..GetLoad::new(&self.group, holder, within) }).await
             != Load::Idle
     }
 
