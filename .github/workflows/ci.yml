@@ -97,6 +97,8 @@ jobs:
       - *prepare-container
       - run: apt-get install -y --no-install-recommends default-jdk-headless maven
       - run: ${{ matrix.command }}
+        # Unlike a container's default shell, it has `pipefail`.
+        shell: bash
       - if: failure()
         uses: actions/upload-artifact@v6
         with:

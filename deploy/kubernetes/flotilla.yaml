@@ -67,10 +67,6 @@ data:
     # Without [tls] and [auth], every pod that can reach the client, Kafka or web port has full access.
     insecure = true
 
-    [limits]
-    # With the store and the caches, this fits a memory limit of 3 GiB.
-    receive_bytes = "384MiB"
-
     [log]
     format = "json"
 ---

@@ -270,10 +270,11 @@ def wait_for(what: str, condition: Callable[[], bool], interval: float = 0.25) -
     return seconds
 
 
-def main() -> None:
-    cases = {case.__name__: case for case in (mtu, mtu_forwarded, log, cpu)}
+def run_cases(usage: str, known: list[Callable[[Build], None]]) -> None:
+    """Runs the cases that the arguments name, in a new network namespace."""
+    cases = {case.__name__: case for case in known}
     if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(cases):
-        sys.exit(f"{__doc__}\nCases: {', '.join(cases)}")
+        sys.exit(f"{usage}\nCases: {', '.join(cases)}")
     if os.environ.get("STALLS_UNSHARED") != str(os.getpid()):
         environment = os.environ | {"STALLS_UNSHARED": str(os.getpid())}
         os.execvpe("unshare", ["unshare", "--net", sys.executable, "-Bu", *sys.argv], environment)
@@ -292,4 +293,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_cases(__doc__, [mtu, mtu_forwarded, log, cpu])

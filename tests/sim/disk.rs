@@ -9,8 +9,8 @@ use crate::trace::Trace;
 use bytes::Bytes;
 use flotilla_broker::Registration;
 use flotilla_store::{
-    Chunks, DiskUsage, Done, Identity, LogRow, MemoryStore, NodeLevel, Permit, ReadError, ReplicaRecord,
-    ShardMarks, Store, Write, WriteError,
+    Chunks, DiskLoad, DiskUsage, Done, Identity, LogRow, MemoryStore, NodeLevel, Permit, ReadError,
+    ReplicaRecord, ShardMarks, Store, Write, WriteError,
 };
 use flotilla_tests::dice::Dice;
 use flotilla_types::{
@@ -47,6 +47,12 @@ struct State {
     sync_us: (u64, u64),
     /// Every sync takes this much longer until then.
     slow: (Duration, Instant),
+    /// Bytes per second, if they are limited.
+    bandwidth: Option<u64>,
+    /// No sync completes.
+    hangs: bool,
+    /// Whether a commit is running.
+    is_busy: bool,
     /// The next sync fails.
     fails: bool,
     /// One of so many reads gives other bytes than were written, which their checksum tells; 0 = none.
@@ -77,6 +83,9 @@ impl Disk {
             dice: Dice::new(seed ^ (u64::from(node.get()) << 32) ^ (u64::from(serial) << 40)),
             sync_us,
             slow: (Duration::ZERO, now()),
+            bandwidth: None,
+            hangs: false,
+            is_busy: false,
             fails: false,
             bad_reads: 0,
             free: None,
@@ -154,12 +163,16 @@ impl Disk {
 
     /// Writes what is queued, one commit after the other, until the life ends.
     async fn write(self: Arc<Self>, life: Arc<Life>) {
+        // The bytes that joined the last commit while it ran.
+        let mut unpaid = 0;
         loop {
+            self.state.lock().is_busy = false;
             tokio::select! {
                 biased;
                 () = life.ended() => return,
                 () = self.store.wait_for_writes() => {}
             }
+            let bytes = self.store.queued_bytes() as u64;
             let (takes, fails) = {
                 let mut state = self.state.lock();
                 let (least, most) = state.sync_us;
@@ -167,13 +180,24 @@ impl Disk {
                 if now() < state.slow.1 {
                     takes += state.slow.0;
                 }
+                takes += Duration::from_micros(
+                    state.bandwidth.map_or(0, |rate| (bytes + unpaid) * 1_000_000 / rate),
+                );
+                state.is_busy = true;
                 (takes, std::mem::take(&mut state.fails))
+            };
+            let sync = async {
+                tokio::time::sleep(takes).await;
+                while self.state.lock().hangs {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
             };
             tokio::select! {
                 biased;
                 () = life.ended() => return,
-                () = tokio::time::sleep(takes) => {}
+                () = sync => {}
             }
+            unpaid = (self.store.queued_bytes() as u64).saturating_sub(bytes);
             if fails {
                 self.trace.note(format_args!("node {} sync fails", self.node));
                 self.trace.sometimes("a sync failed", 1);
@@ -208,6 +232,16 @@ impl Disk {
         self.state.lock().slow = (by, now() + lasts);
     }
 
+    /// Limits the bytes per second.
+    pub fn throttle(&self, bandwidth: u64) {
+        self.state.lock().bandwidth = Some(bandwidth);
+    }
+
+    /// No sync completes until the disk is healed.
+    pub fn hang(&self) {
+        self.state.lock().hangs = true;
+    }
+
     /// The next sync fails.
     pub fn fail(&self) {
         self.state.lock().fails = true;
@@ -228,6 +262,7 @@ impl Disk {
     pub fn heal(&self) {
         let mut state = self.state.lock();
         (state.bad_reads, state.free, state.fails, state.slow.1) = (0, None, false, now());
+        (state.bandwidth, state.hangs) = (None, false);
         self.store.set_chunks_full(false);
     }
 
@@ -387,6 +422,16 @@ impl Store for Mounted {
         let usage = self.disk.store.disk()?;
         let free = self.disk.state.lock().free.unwrap_or(usage.free);
         Ok(DiskUsage { total: TOTAL, free, used: TOTAL - free, reserved: 0 })
+    }
+
+    fn load(&self) -> DiskLoad {
+        let state = self.disk.state.lock();
+        let delay = if now() < state.slow.1 { state.slow.0 } else { Duration::ZERO };
+        DiskLoad {
+            oldest_operation: state.is_busy.then_some(state.last_batch),
+            base_latency: Duration::from_micros(state.sync_us.1) + delay,
+            commit_bytes: state.bandwidth.map(|_| 1 << 20),
+        }
     }
 
     fn close(&self) -> Result<(), WriteError> {

@@ -7,6 +7,9 @@
 //! | A node's request threads stall, or its process is paused | Every partition commits within 10 s |
 //! | One of these faults lasts, and is not limited to one link or to forwarding | The node does not become a leader |
 //! | The request threads, data connections or links of all nodes are slow | No leader changes |
+//! | A node's disk hangs | Every partition commits within 10 s, and the node does not become a leader |
+//! | All disks hang, have slow syncs, or get more records than they can write | No leader changes. Unless they hang, small writes take at most 2 s |
+//! | All disks but one are full | Records are refused, and other commands commit |
 //! | An idle leader is replaced without noticing, and then reaches only followers, which may have restarted | It has no lease |
 //! | Pauses, restarts, transfers and partly healed links overlap | Every partition commits within 10 s after they end |
 //!
@@ -14,6 +17,7 @@
 
 mod clients;
 mod deposed;
+mod disks;
 mod progress;
 
 use crate::audit;
@@ -82,7 +86,9 @@ async fn run_faults(clients: &Clients) -> Result<(), String> {
     progress::run(clients).await?;
     await_working(cluster, FeatureLevel::LATEST).await?;
     deposed::run(clients).await?;
-    random_faults(clients).await
+    random_faults(clients).await?;
+    await_stable(cluster, FeatureLevel::LATEST).await?;
+    Box::pin(disks::run(clients)).await
 }
 
 /// Waits until all nodes have the level and report no fault.
@@ -195,5 +201,6 @@ fn heal(cluster: &Cluster) {
     cluster.net.heal();
     for node in cluster.ids() {
         set_threads(cluster, node, Threads::Running);
+        cluster.disk(node).heal();
     }
 }

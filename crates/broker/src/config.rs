@@ -44,6 +44,8 @@ pub struct Config {
     /// The longest a produce may ask to wait. Default 2m, the client's whole delivery time.
     #[serde(with = "flotilla_types::duration")]
     pub produce_timeout_max: Duration,
+    /// Whether `Send` and the HTTP API copy a request's `baggage` to its records. Default true.
+    pub store_baggage: bool,
     /// Compressed bodies from this size on are checked on the work pool, not on the task that serves the
     /// connection. Default 64KiB, some 0.1 ms of decompression.
     pub check_inline_bytes: ByteSize,
@@ -263,6 +265,7 @@ impl Default for Config {
             overloaded_retry: Duration::from_millis(100),
             produce_timeout: Duration::from_secs(30),
             produce_timeout_max: Duration::from_secs(120),
+            store_baggage: true,
             check_inline_bytes: ByteSize(64 << 10),
             tail_bytes: ByteSize(128 << 20),
             read_bytes: ByteSize(512 << 20),

@@ -1,10 +1,13 @@
 //! The caller, its address and its deadline: travel with every call.
 
-use flotilla_types::trace::{Begun, Origin, TraceContext, Tracer, Value};
+use flotilla_types::trace::{Begun, Origin, TraceContext, TraceState, Tracer, Value};
 use flotilla_types::{Failure, Monotonic, Permission, Principal, Reason, Resource, TimestampMs, TokenId};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The limit on the trace headers that are added to the records of one request.
+pub(crate) const TRACE_MAX_BYTES: usize = 8 << 20;
 
 /// Made by the border for each call.
 #[derive(Clone, Debug)]
@@ -77,13 +80,20 @@ pub enum ShownToken {
 pub struct Traced {
     /// Its outermost span here.
     pub begun: Begun,
+    /// The caller's `tracestate`, which its spans inherit.
+    pub state: Option<TraceState>,
     notes: Mutex<Vec<(&'static str, Value)>>,
 }
 
 impl Traced {
     /// A call that begins.
     pub fn new(begun: Begun) -> Arc<Self> {
-        Arc::new(Self { begun, notes: Mutex::default() })
+        Self::with_state(begun, None)
+    }
+
+    /// A call that continues a trace with this `tracestate`.
+    pub fn with_state(begun: Begun, state: Option<TraceState>) -> Arc<Self> {
+        Arc::new(Self { begun, state, notes: Mutex::default() })
     }
 
     /// The parent of what is done for it.
@@ -180,11 +190,22 @@ impl Context {
         Self { needs: Needs(Some(owned.collect())), ..self.clone() }
     }
 
-    /// The headers that pass the caller's trace context on to a record, the most important first.
-    pub(crate) fn trace_headers(&self) -> Vec<TraceHeader> {
+    /// The headers that pass the caller's trace context on to each of `records`, and those that do not fit.
+    pub(crate) fn trace_headers(&self, records: usize, with_baggage: bool) -> [Vec<TraceHeader>; 2] {
         let parent = self.trace.as_ref().map(|call| call.context()).or(self.carried);
         let parent = parent.map(|parent| (flotilla_types::trace::TRACEPARENT, parent.to_string()));
-        parent.into_iter().chain(self.propagated.iter().flat_map(|headers| headers.iter().cloned())).collect()
+        let others = self.propagated.iter().flat_map(|headers| headers.iter());
+        let mut kept: Vec<TraceHeader> = parent
+            .into_iter()
+            .chain(others.filter(|(name, _)| with_baggage || *name != "baggage").cloned())
+            .collect();
+        let mut bytes = 0;
+        let fitting = kept.iter().take_while(|(_, value)| {
+            bytes += records * value.len();
+            bytes <= TRACE_MAX_BYTES
+        });
+        let dropped = kept.split_off(fitting.count());
+        [kept, dropped]
     }
 
     /// What is left until the deadline, at most `limit`.

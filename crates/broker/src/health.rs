@@ -22,6 +22,7 @@ mod redundancy;
 mod restart;
 mod retention;
 mod schedules;
+mod settings;
 
 pub use flotilla_types::api::HealthStatus as Status;
 pub use heal_request::HealError;

@@ -4,6 +4,7 @@
 //! deadlock. Beside its share, each stage admits large buffers of up to one record's size: the largest record is always readable, and its
 //! readers do not delay the others.
 
+pub mod requests;
 mod transfer;
 
 pub use transfer::Transfer;

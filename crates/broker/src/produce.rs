@@ -12,6 +12,7 @@ mod error;
 mod in_sync;
 mod join;
 mod kafka;
+mod pacing;
 mod pending;
 mod request;
 mod schema;
@@ -99,22 +100,13 @@ impl Writer {
         permit
     }
 
-    /// Also rejects a batch that a majority would not accept, which would otherwise wait until its timeout.
-    fn check_writable(
-        &self,
-        topic: &TopicRoute,
-        voters: &std::collections::BTreeSet<flotilla_types::NodeId>,
-    ) -> Result<(), Error> {
+    /// Also rejects a batch for which no majority has space. In the log, it would block all later commands.
+    fn check_writable(&self, topic: &TopicRoute, shard: &flotilla_raft::Shard) -> Result<(), Error> {
         topic.check_writable().map_err(|failure| Error::ReadOnly(Box::new(failure)))?;
         if self.disk.state() != DiskState::Normal {
             return Err(Error::DiskFull { free: self.disk.usage().free, limit: self.disk.soft_limit() });
         }
-        let mut full = self.serving.as_ref().map(|serving| serving.host.full_peers()).unwrap_or_default();
-        full.retain(|node| voters.contains(node));
-        match full.first() {
-            Some(node) if 2 * full.len() >= voters.len() => Err(Error::ReplicasFull { node: *node }),
-            _ => Ok(()),
-        }
+        shard.full_voter().map_or(Ok(()), |node| Err(Error::ReplicasFull { node }))
     }
 
     pub fn check_node_limit(&self, bytes: usize) -> Result<(), Error> {
@@ -169,10 +161,13 @@ impl Writer {
         let (topic, shard, term) = (located.topic, located.shard, located.leadership.term);
         check::before(&request, topic.resolved.max_batch_bytes)?;
         self.check_node_limit(request.body.len())?;
-        self.check_writable(topic, &located.leadership.voters)?;
+        self.check_writable(topic, &shard)?;
         let timeout = self.timeout(context, request.timeout, begun)?;
         let now = || self.clock.monotonic();
         let (bytes, left) = (request.body.len(), timeout.saturating_sub(now().since(begun)));
+        let ticket = self.pace((&shard, &located.leadership.voters), topic.id, bytes, left).await?;
+        let paced = now().since(begun);
+        let left = timeout.saturating_sub(paced);
         let mut of_partition = if request.header.is_kafka() {
             // The batches that are pipelined behind a rejected one would overtake its retry.
             let reserved = self.admission.reserve_partition(shard.id(), bytes, now);
@@ -180,6 +175,7 @@ impl Writer {
         } else {
             self.admission.enter(shard.id(), bytes, left, now).await?
         };
+        of_partition.ticket = ticket;
         let dedup_window = topic.resolved.dedup_window.or(request.default_dedup_window);
         let rules = Rules { hash_ids: dedup_window.is_some(), ..self.rules(topic) };
         let (mut request, checked) = if topic.resolved.schema_subject {
@@ -191,6 +187,7 @@ impl Writer {
         if !Arc::ptr_eq(&routes, &self.routes.load()) || self.has_token_ended(context) {
             self.permit(context, needs(&request.topic, request.transactional_id.as_ref()))?;
         }
+        self.check_writable(topic, &shard)?;
         let checked_at = self.clock.monotonic();
         let left = timeout.saturating_sub(checked_at.since(begun));
         if left.is_zero() {
@@ -218,8 +215,8 @@ impl Writer {
         (trace.creation, trace.correlation_id) = (creation, correlation_id);
         let journey = self.start_sampling(trace, shard.id(), term, topic.resolved.trace_sample_ratio);
         let exemplar = trace.context().map(|context| self.exemplar(context.trace));
-        self.record_stage(Timed::Admit, permit.waited, exemplar);
-        self.record_stage(Timed::Check, checked_at.since(begun), exemplar);
+        self.record_stage(Timed::Admit, permit.waited + paced, exemplar);
+        self.record_stage(Timed::Check, checked_at.since(begun).saturating_sub(paced), exemplar);
         let mut append = Append {
             append_time,
             expected_offset: request.expected_offset,

@@ -184,8 +184,11 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let acls = import::read(&file)?;
             let rows: Vec<Value> = acls.iter().map(row).collect();
             let changes = if remove { AclChanges::removing(acls) } else { AclChanges::adding(acls) };
-            warnings::of_unreachable(&session.client().await?.admin().change_acls(&changes).await?);
-            printer.list(rows)
+            let admin = session.client().await?.admin();
+            warnings::of_unreachable(&admin.change_acls(&changes).await?);
+            printer.list(rows)?;
+            checks::added(&admin, &changes.add).await;
+            Ok(())
         }
         Command::List { principal, output } => {
             let printer = output.printer(&RULE)?;
@@ -242,11 +245,7 @@ async fn add(session: &Session, new: NewAcl, effect: Effect) -> Result<(), Faile
     }
     printer.one(row(&acl.with(result)))?;
     warnings::warn_all(remaining::after_grant(&before, &acl));
-    checks::principal(&admin, &acl.principal).await;
-    checks::resource(&admin, &acl).await;
-    if effect == Effect::Deny {
-        checks::anonymous_access(&admin).await;
-    }
+    checks::added(&admin, &[acl]).await;
     Ok(())
 }
 

@@ -135,7 +135,7 @@ fn read_time(
         Some(Value::String(text)) => text,
         Some(other) => other.to_string(),
     };
-    flotilla_types::position::unix_ms(&text).map(Some).map_err(|why| format!("{name} {why}"))
+    flotilla_types::position::unix_ms(text.trim()).map(Some).map_err(|why| format!("{name} {why}"))
 }
 
 /// Reads headers: a list as it is printed, or an object with a text for each name.

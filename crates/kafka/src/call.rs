@@ -1,7 +1,6 @@
 //! The interface between a connection and the handler of an API.
 
 use crate::authentication::Authentication;
-use crate::budget::Reservation;
 use crate::connection_error::ConnectionError;
 use crate::errors::Error;
 use crate::fetch_sessions::Slot;
@@ -9,6 +8,7 @@ use crate::output::Output;
 use crate::service::Service;
 use crate::share;
 use flotilla_broker::Context;
+use flotilla_broker::memory::requests::Reservation;
 use flotilla_broker::produce::KafkaSession;
 use futures::future::BoxFuture;
 use kafka_protocol::protocol::Encodable;

@@ -13,8 +13,7 @@
 use crate::api::{Api, Mode};
 use crate::authentication::Authentication;
 use crate::authenticator::Authenticator;
-use crate::budget::Reservation;
-use crate::call::{Call, Reply};
+use crate::call::{Call, DynHandler, Reply};
 use crate::connection_error::ConnectionError;
 use crate::errors::Error;
 use crate::fetch_sessions::Slot;
@@ -25,6 +24,7 @@ use crate::request::{self, Header};
 use crate::service::Service;
 use crate::share;
 use bytes::Bytes;
+use flotilla_broker::memory::requests::{ELEMENT_BYTES, Reservation};
 use flotilla_broker::produce::KafkaSession;
 use flotilla_broker::telemetry::exemplar::Exemplar;
 use flotilla_broker::{Context, Traced, sample_completed, traced};
@@ -200,13 +200,34 @@ impl<'a> Connection<'a> {
         }
     }
 
-    async fn start(&self, frame: Bytes, reservation: Reservation) -> Result<InFlight<'a>, ConnectionError> {
+    /// Decodes a frame, and adds the memory of the result to its reservation. Only the frame waits for that memory.
+    async fn decode(
+        &self,
+        frame: Bytes,
+        reservation: &mut Reservation,
+    ) -> Result<(Header, Box<dyn DynHandler>), ConnectionError> {
+        let request = request::decode(frame.clone())?;
+        let (budget, bytes) = (&self.service.decoded, request.0.elements * ELEMENT_BYTES);
+        if let Some(decoded) = budget.try_reserve(bytes) {
+            reservation.extend(decoded);
+            return Ok(request);
+        }
+        drop(request);
+        reservation.extend(budget.reserve(bytes).await);
+        request::decode(frame)
+    }
+
+    async fn start(
+        &self,
+        frame: Bytes,
+        mut reservation: Reservation,
+    ) -> Result<InFlight<'a>, ConnectionError> {
         let Service { broker, clock, tracer, .. } = self.service;
         let (received, frame_bytes) = (clock.monotonic(), frame.len());
         let (header, handler) = if self.authentication.expects_raw() {
             request::raw_sasl(frame)
         } else {
-            request::decode(frame)?
+            self.decode(frame, &mut reservation).await?
         };
         let mut context = self.authentication.admit(header.api).await?;
         context.client_id = Some(Arc::clone(&header.client_id));

@@ -106,3 +106,9 @@ impl ConnectionError {
         }
     }
 }
+
+impl From<flotilla_broker::memory::requests::TooSlow> for ConnectionError {
+    fn from(slow: flotilla_broker::memory::requests::TooSlow) -> Self {
+        Self::TooSlow(slow.0)
+    }
+}

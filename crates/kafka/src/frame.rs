@@ -5,10 +5,10 @@
 //! leave a response unread between polls. Frames above 8 MiB share only a part of the budget, so ordinary requests do not
 //! queue behind them.
 
-use crate::budget::{Budget, Reservation};
 use crate::connection_error::ConnectionError;
 use crate::output::Output;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use flotilla_broker::memory::requests::{Budget, Reservation};
 use flotilla_broker::memory::{ReadMemory, Transfer};
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,6 +16,10 @@ use std::time::Duration;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
+/// The default of the memory that a node may use for the frames of Kafka requests.
+pub const BUFFER_BYTES: usize = 512 << 20;
+/// Frames up to this size bypass the budget, so that producers cannot block metadata requests and fetches.
+pub(crate) const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// The default of Kafka's `socket.request.max.bytes`.
 pub(crate) const FRAME_MAX_BYTES: usize = 100 << 20;
 /// The limit for a client that has yet to authenticate.

@@ -85,15 +85,15 @@ impl<'a> Guard<'a> {
         Self { rest, version, is_flexible, elements: 0, name: "header" }
     }
 
-    /// Returns the client id and the body. Like Kafka, it ignores bytes after the body, which some clients send.
-    pub fn check(mut self, layout: &[Field]) -> Result<(&'a [u8], &'a [u8]), ConnectionError> {
+    /// Returns the client id, the body and its number of elements. Like Kafka, it ignores bytes after the body, which some clients send.
+    pub fn check(mut self, layout: &[Field]) -> Result<(&'a [u8], &'a [u8], usize), ConnectionError> {
         // The client id is not a compact string in any version.
         let length = i16::from_be_bytes(self.fixed()?);
         let client_id = self.take(length.max(0) as usize)?;
         self.fields(&[])?;
         let body = self.rest;
         self.fields(layout)?;
-        Ok((client_id, &body[..body.len() - self.rest.len()]))
+        Ok((client_id, &body[..body.len() - self.rest.len()], self.elements))
     }
 
     fn fields(&mut self, fields: &[Field]) -> Result<(), ConnectionError> {

@@ -21,7 +21,6 @@ mod api;
 mod authentication;
 mod authenticator;
 mod authorized;
-mod budget;
 mod call;
 mod configs;
 mod connection;
@@ -44,8 +43,8 @@ mod tests;
 mod transactions;
 
 pub use authenticator::Authenticator;
-pub use budget::BUFFER_BYTES;
 pub use connection_error::ConnectionError;
+pub use frame::BUFFER_BYTES;
 pub use guard::{Field, Kind};
 pub use metrics::Metrics;
 pub use request::{RequestLayout, request_layouts, validate_request};

@@ -19,6 +19,8 @@ pub(crate) struct Header {
     pub api: &'static Api,
     pub version: i16,
     pub client_id: Arc<str>,
+    /// The elements of all arrays in the request.
+    pub elements: usize,
     /// `None` for a raw SASL message, whose response has no header either.
     correlation_id: Option<i32>,
 }
@@ -69,7 +71,7 @@ pub fn request_layouts() -> impl Iterator<Item = RequestLayout> {
 pub(crate) fn raw_sasl(message: Bytes) -> (Header, Box<dyn DynHandler>) {
     let api =
         api::APIS.iter().find(|api| api.key == ApiKey::SaslAuthenticate).expect("the table has this API");
-    let header = Header { api, version: 0, client_id: Arc::default(), correlation_id: None };
+    let header = Header { api, version: 0, client_id: Arc::default(), elements: 0, correlation_id: None };
     (header, Box::new(SaslAuthenticateRequest::default().with_auth_bytes(message)))
 }
 
@@ -81,12 +83,13 @@ pub(crate) fn decode(mut frame: Bytes) -> Result<(Header, Box<dyn DynHandler>), 
     let api = match api::APIS.iter().find(|api| api.key as i16 == key) {
         Some(api) if api.versions.contains(&version) => api,
         Some(api) if api.key == ApiKey::ApiVersions => {
-            let header = Header { api, version: 0, client_id: Arc::default(), correlation_id };
+            let header = Header { api, version: 0, client_id: Arc::default(), elements: 0, correlation_id };
             return Ok((header, Box::new(UnsupportedApiVersions(version))));
         }
         api => return Err(unsupported(api, key, version, &frame)),
     };
-    let (client_id, body) = Guard::new(&frame, version, api.is_flexible(version)).check(api.layout)?;
+    let (client_id, body, elements) =
+        Guard::new(&frame, version, api.is_flexible(version)).check(api.layout)?;
     let client_id = printable(client_id);
     let mut body = frame.slice_ref(body);
     let handler = (api.decode)(&mut body, version)?;
@@ -96,12 +99,12 @@ pub(crate) fn decode(mut frame: Bytes) -> Result<(Header, Box<dyn DynHandler>), 
             api.name
         )));
     }
-    Ok((Header { api, version, client_id: client_id.into(), correlation_id }, handler))
+    Ok((Header { api, version, client_id: client_id.into(), elements, correlation_id }, handler))
 }
 
 /// `rest` starts with the client id, which all versions of the header encode alike.
 fn unsupported(known: Option<&Api>, key: i16, version: i16, rest: &[u8]) -> ConnectionError {
-    let client_id = Guard::new(rest, 0, false).check(&[]).map_or(&[][..], |(client_id, _)| client_id);
+    let client_id = Guard::new(rest, 0, false).check(&[]).map_or(&[][..], |(client_id, ..)| client_id);
     let remedy = match known.map(|api| &api.versions) {
         Some(versions) if version < *versions.start() => {
             format!(

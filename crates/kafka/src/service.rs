@@ -1,10 +1,10 @@
 //! The state that all Kafka connections of a node share.
 
-use crate::budget::Budget;
 use crate::fetch_sessions::Cache;
 use crate::ids::TopicIndex;
 use crate::metrics::{Metrics, UnsupportedLabels};
 use flotilla_broker::Broker;
+use flotilla_broker::memory::requests::{Budget, SMALL_DECODED_BYTES};
 use flotilla_types::{Clock, Tracer};
 use parking_lot::Mutex;
 use std::collections::HashSet;
@@ -40,6 +40,8 @@ pub struct Service {
     pub(crate) tracer: Tracer,
     pub(crate) metrics: Metrics,
     pub(crate) budget: Budget,
+    /// The memory of decoded requests with many elements, which can be a hundred times that of their frames.
+    pub(crate) decoded: Budget,
     pub(crate) fetch_sessions: Cache,
     pub(crate) topics: TopicIndex,
     pub(crate) unsupported_series: Mutex<HashSet<UnsupportedLabels>>,
@@ -54,7 +56,12 @@ impl Service {
         tracer: Tracer,
         metrics: Metrics,
     ) -> Self {
-        let budget = Budget::new(options.buffer_bytes, metrics.request_buffer.clone());
+        let budget = Budget::new(
+            options.buffer_bytes,
+            crate::frame::SMALL_FRAME_BYTES,
+            metrics.request_buffer.clone(),
+        );
+        let decoded = Budget::new(options.buffer_bytes, SMALL_DECODED_BYTES, Default::default());
         let fetch_sessions =
             Cache::new(options.buffer_bytes / FETCH_SESSIONS_SHARE, Arc::clone(&clock), metrics.clone());
         Self {
@@ -64,6 +71,7 @@ impl Service {
             tracer,
             metrics,
             budget,
+            decoded,
             fetch_sessions,
             topics: TopicIndex::default(),
             unsupported_series: Mutex::default(),

@@ -1,6 +1,6 @@
 //! The trace context of a request beside its `traceparent`, according to OpenTelemetry's propagators.
 
-use flotilla_types::trace::{TRACEPARENT, TRACESTATE};
+use flotilla_types::trace::{TRACEPARENT, TRACESTATE, TraceState};
 use opentelemetry::Context;
 use opentelemetry::propagation::{TextMapCompositePropagator, TextMapPropagator};
 use opentelemetry_sdk::propagation::{BaggagePropagator, TraceContextPropagator};
@@ -21,7 +21,9 @@ pub fn extract(headers: &http::HeaderMap) -> Vec<(&'static str, String)> {
         (name.to_owned(), values.join(","))
     };
     let mut received: HashMap<String, String> = FIELDS.into_iter().chain([TRACEPARENT]).map(join).collect();
-    received.retain(|_, value| (1..=FIELD_MAX_BYTES).contains(&value.len()));
+    received.retain(|name, value| {
+        (1..=FIELD_MAX_BYTES).contains(&value.len()) && (name != TRACESTATE || TraceState::is_valid(value))
+    });
     // W3C allows spaces around the members of a list, and the propagator of `tracestate` does not.
     let trim = |(name, value): (&String, &String)| {
         (name.clone(), value.split(',').map(str::trim).collect::<Vec<_>>().join(","))
@@ -37,6 +39,13 @@ pub fn extract(headers: &http::HeaderMap) -> Vec<(&'static str, String)> {
     fields.filter_map(|name| Some((name, received.remove(name)?))).collect()
 }
 
+/// The `tracestate` for the spans of a request.
+pub fn trace_state(headers: &http::HeaderMap) -> Option<TraceState> {
+    let values: Vec<&str> =
+        headers.get_all(TRACESTATE).iter().filter_map(|value| value.to_str().ok()).collect();
+    TraceState::read(&values.join(","))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -46,6 +55,7 @@ mod tests {
         let parent = (TRACEPARENT, "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00");
         for (given, expected) in [
             (vec![parent], vec![]),
+            (vec![parent, (TRACESTATE, "a=1"), (TRACESTATE, "a=2")], vec![]),
             (vec![parent, (TRACESTATE, "b=1, a=2"), (TRACESTATE, "c=3")], vec!["b=1, a=2,c=3"]),
             (vec![(TRACESTATE, "a=1"), ("baggage", "z=%C3%A4;p,a=1")], vec!["z=%C3%A4;p,a=1"]),
             (vec![parent, (TRACESTATE, "no pair"), ("baggage", "no pair")], vec![]),

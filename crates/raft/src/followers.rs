@@ -63,6 +63,7 @@ impl Shard {
 
     /// Leader only. Returns true if a majority runs, and no reachable follower lacks anything.
     pub(crate) fn serve_followers(&self) -> bool {
+        self.update_required_followers();
         let term = self.vote().leader_id.term;
         let needs = self.needs(term);
         for (id, entry) in needs.commit.iter().copied() {

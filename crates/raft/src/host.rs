@@ -3,6 +3,7 @@
 use crate::applier::Applier;
 use crate::barrier::Barrier;
 use crate::campaign::Campaign;
+use crate::commit_wait::CommitWait;
 use crate::config::Config;
 use crate::election::Election;
 use crate::error::Error;
@@ -27,7 +28,7 @@ use flotilla_store::{ReplicaRecord, Store, Write};
 use flotilla_types::{Clock, FeatureLevel, Generation, Mutant, NodeId, Random, ShardId, planted};
 use futures::future::{BoxFuture, join_all};
 use parking_lot::{Mutex, RwLock};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
@@ -45,11 +46,9 @@ pub struct Host {
     pub(crate) stopping: AtomicBool,
     /// The handover is complete, and all shards have stopped.
     pub(crate) stopped: AtomicBool,
-    /// The disk has no room for records.
-    pub(crate) is_full: AtomicBool,
     raft_config: Arc<openraft::Config>,
     limits: Limits,
-    store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn Store>,
     observer: Arc<dyn Observer>,
     shards: RwLock<BTreeMap<ShardId, Arc<Shard>>>,
     /// Held while a shard is started, stopped or destroyed.
@@ -95,7 +94,6 @@ impl Host {
             stopping: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
             apply_gate: Arc::default(),
-            is_full: AtomicBool::new(false),
             raft_config,
             limits,
             store,
@@ -251,7 +249,7 @@ impl Host {
             acknowledgements,
             isolated: AtomicBool::new(false),
             election: Election::default(),
-            watchdog: Mutex::default(),
+            commit_wait: CommitWait::default(),
             is_contact_queued: AtomicBool::new(false),
             started_at: self.clock.monotonic(),
             matched,
@@ -361,28 +359,6 @@ impl Host {
         self.known.subscribe()
     }
 
-    /// Sets whether the disk has no room for records. Without room, this node as a follower refuses entries
-    /// of partitions that carry a batch, and the leaders go on without it, as without a slow follower. It
-    /// still accepts votes, shards without records, entries without a batch (such as trims), and snapshots,
-    /// which free more space than they take. For shards that this node leads, the caller decides.
-    pub fn set_full(&self, is_full: bool) {
-        if self.is_full.swap(is_full, Ordering::AcqRel) != is_full {
-            self.links.metrics.full.set(i64::from(is_full));
-            tracing::warn!(is_full, "disk-full state changed");
-        }
-    }
-
-    /// For a few seconds, replicates the records of these shards between this node and `peer`, although the follower's disk
-    /// is full. Both nodes must call it. Replaces the peer's earlier exemptions.
-    pub fn exempt_from_full(&self, peer: NodeId, shards: BTreeSet<ShardId>) {
-        self.links.set_exempt(peer, shards);
-    }
-
-    /// The peers that have recently rejected records because their disks are full.
-    pub fn full_peers(&self) -> Vec<NodeId> {
-        self.links.full_peers()
-    }
-
     pub fn metrics(&self) -> Metrics {
         self.links.metrics.clone()
     }
@@ -440,7 +416,7 @@ impl Inbound for Host {
     }
 
     fn room(&self, from: NodeId) -> BoxFuture<'_, ()> {
-        Box::pin(self.intake.room(from))
+        Box::pin(self.intake.backlogs.room(from))
     }
 
     fn peer_changed(&self, peer: NodeId, state: PeerState) {

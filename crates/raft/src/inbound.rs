@@ -1,5 +1,7 @@
 //! Frames from peers to shards. Requests of one append stream (peer, shard, stream) are handled in order.
 
+mod backlog;
+
 use crate::host::Host;
 use crate::metrics::Cause;
 use crate::shard::Shard;
@@ -7,25 +9,23 @@ use crate::spans::ReceivedTraces;
 use crate::transport::{Frame, Lane};
 use crate::types::{Snapshot, SnapshotMeta, Types, from_raft, to_raft};
 use crate::wire::{self, Answer, FrameKind, Refusal, SnapshotPiece};
+use backlog::{Backlogs, Unsynced};
 use bytes::{Bytes, BytesMut};
 use flotilla_machine::Kind;
 use flotilla_types::{LogIndex, Mutant, NodeId, ShardId, planted};
 use futures::StreamExt;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 
 /// An append stream without requests for this long is closed.
 const STREAM_IDLE: Duration = Duration::from_secs(10);
 /// The largest value that the store can hold. The sender has stored its snapshot, so this refuses only malformed frames.
 const SNAPSHOT_MAX_BYTES: u64 = u32::MAX as u64;
-/// Append requests from one peer that may wait for the disk, in bytes. Each shard bounds its own, but a node
-/// that returns may be behind in hundreds of shards. Enough to keep a fast disk busy.
-const BACKLOG_MAX_BYTES: usize = 64 << 20;
 
 /// The call to answer, the request, its traced entries, and its part of the backlog.
 type Request = (u64, AppendEntriesRequest<Types>, Option<ReceivedTraces>, Unsynced);
@@ -36,60 +36,7 @@ pub(crate) struct Intake {
     streams: Mutex<HashMap<(NodeId, ShardId), AppendStream>>,
     /// At most one snapshot per peer and shard.
     snapshots: Mutex<HashMap<(NodeId, ShardId), Incoming>>,
-    backlogs: Mutex<BTreeMap<NodeId, Arc<Backlog>>>,
-}
-
-/// Append requests from one peer that were not answered yet, because their entries are not synced.
-#[derive(Debug, Default)]
-struct Backlog {
-    bytes: AtomicUsize,
-    /// Notified when there is room again.
-    room: Notify,
-}
-
-/// One request's part of a backlog, until it is dropped.
-#[derive(Debug)]
-struct Unsynced {
-    backlog: Arc<Backlog>,
-    bytes: usize,
-}
-
-impl Drop for Unsynced {
-    fn drop(&mut self) {
-        if self.backlog.bytes.fetch_sub(self.bytes, Ordering::AcqRel) >= BACKLOG_MAX_BYTES {
-            self.backlog.room.notify_waiters();
-        }
-    }
-}
-
-impl Intake {
-    fn backlog(&self, peer: NodeId) -> Arc<Backlog> {
-        self.backlogs.lock().entry(peer).or_default().clone()
-    }
-
-    fn add(&self, peer: NodeId, bytes: usize) -> Unsynced {
-        let backlog = self.backlog(peer);
-        backlog.bytes.fetch_add(bytes, Ordering::AcqRel);
-        Unsynced { backlog, bytes }
-    }
-
-    pub fn is_full(&self, peer: NodeId) -> bool {
-        self.backlog(peer).bytes.load(Ordering::Acquire) >= BACKLOG_MAX_BYTES
-    }
-
-    /// Waits until the peer's backlog is below [`BACKLOG_MAX_BYTES`].
-    pub async fn room(&self, peer: NodeId) {
-        let backlog = self.backlog(peer);
-        loop {
-            let room = backlog.room.notified();
-            tokio::pin!(room);
-            room.as_mut().enable();
-            if backlog.bytes.load(Ordering::Acquire) < BACKLOG_MAX_BYTES {
-                return;
-            }
-            room.await;
-        }
-    }
+    pub backlogs: Backlogs,
 }
 
 #[derive(Debug)]
@@ -164,8 +111,7 @@ impl Host {
         // what this replica has.
         if !frame.payloads.is_empty()
             && shard.replica.kind == Kind::Partition
-            && self.is_full.load(Ordering::Acquire)
-            && !self.links.is_exempt(from, shard.id())
+            && self.links.refuses_records(from, shard.id())
         {
             return Err(Refusal::Full);
         }
@@ -187,7 +133,7 @@ impl Host {
         }
         let key = (from, shard.id());
         let arrived = self.links.spans.arrived(from, &frame.traces, &mut request);
-        let mut request = (frame.call, request, arrived, self.intake.add(from, frame.weight()));
+        let mut request = (frame.call, request, arrived, self.intake.backlogs.add(from, frame.weight()));
         let mut streams = self.intake.streams.lock();
         if let Some(stream) = streams.get(&key).filter(|stream| stream.name == name) {
             match stream.requests.try_send(request) {

@@ -62,6 +62,7 @@ pub(crate) struct Acknowledgements {
     /// Operations whose heartbeats must reach the followers.
     pub round_trips: InProgress,
     pub readers: crate::readers::Readers,
+    pub required: crate::space::RequiredFollowers,
 }
 
 #[derive(Debug, Default)]
@@ -212,12 +213,25 @@ impl Shard {
     /// Updates [`Leadership::is_isolated`](crate::Leadership::is_isolated) and returns it. A majority that is reachable
     /// but slow does not count: that is overload, and clients would find no other leader.
     pub(crate) fn update_isolation(&self, leads: bool) -> bool {
-        let is_isolated = leads && !self.is_majority(|replica| self.is_in_contact(replica));
+        let is_isolated =
+            leads && (!self.is_majority(|replica| self.is_in_contact(replica)) || self.has_missed_handover());
         if self.isolated.swap(is_isolated, Ordering::AcqRel) != is_isolated {
             tracing::debug!(shard = %self.id(), is_isolated, "the leader's contact with a majority changed");
             self.replica.changed.notify_one();
         }
         is_isolated
+    }
+
+    /// Whether this node's disk has stalled, and the shard was not handed over. openraft cannot start a transfer while it
+    /// waits for the disk, so the followers must elect a leader.
+    fn has_missed_handover(&self) -> bool {
+        let links = &self.links;
+        let detector = links.detector.lock();
+        let is_overdue = detector.fault(links.node) == Some(Fault::DiskStalled)
+            && detector.unchanged_for(links.node, links.now()) >= 2 * links.config.heartbeat();
+        drop(detector);
+        is_overdue
+            && self.membership().voters.iter().any(|voter| links.detector.lock().is_better_off(voter.node))
     }
 
     fn is_in_contact(&self, replica: ReplicaId) -> bool {

@@ -37,8 +37,8 @@
 //! - Votes, entries and purges of a shard reach the disk in the order of decisions, also with a hundred
 //!   interleaved shards (`conformance`).
 //! - A follower that was behind the purge point ends with the same state as the others (`tests/replicas.rs`).
-//! - A follower whose disk is full takes no records, still votes, and catches up when there is room
-//!   (`tests/full.rs`).
+//! - A follower whose disk is full receives only the records that a commit needs, still votes, and catches up when it has
+//!   space (`tests/full.rs`).
 //! - A damaged frame or batch is refused before consensus sees it (`wire::tests`).
 //! - A leader whose process is gone is replaced at once, a silent one when its lease has expired, and nothing
 //!   is lost if a live leader is taken for gone (`tests/fast_election.rs`).
@@ -46,7 +46,7 @@
 //!   (`tests/leases.rs`).
 //! - Idle shards and their readers cause no frames, and the loss of a node does not disturb the shards that keep
 //!   their leader (`tests/liveness.rs`).
-//! - A node with stalled data connections or request threads loses its leaders, unless all nodes are equally slow
+//! - A node with stalled data connections, request threads or disk loses its leaders, unless all nodes are equally slow
 //!   (`tests/stalls.rs`).
 //! - Quiescing a shard changes no leader, term or data (`tests/quiesce.rs`).
 //! - A replica starts empty at most once, only the first generation initializes a shard, and no frame for another
@@ -60,6 +60,7 @@ mod barrier;
 mod batching;
 mod campaign;
 mod chunks;
+mod commit_wait;
 pub mod config;
 #[cfg(test)]
 mod conformance;
@@ -95,6 +96,7 @@ mod replica;
 mod restart;
 pub mod seed;
 pub mod shard;
+mod space;
 mod spans;
 pub mod status;
 mod throttle;
@@ -102,7 +104,6 @@ mod ticker;
 mod transfer;
 pub mod transport;
 mod types;
-mod watchdog;
 mod watcher;
 mod wire;
 
@@ -116,6 +117,7 @@ pub use metrics::Metrics;
 pub use observer::{AppliedEntry, Observer};
 pub use recovery::{Override, Replayed};
 pub use shard::{Proposal, Shard};
+pub use space::Space;
 pub use status::{Fault, KnownLeaders, Leadership, Progress, ReplicaStatus};
 pub use transport::{EntryTrace, Frame, Inbound, Lane, PeerState, Transport, Unreachable};
 pub use wire::FrameKind;

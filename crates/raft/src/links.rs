@@ -8,6 +8,7 @@ use crate::liveness::support::Support;
 use crate::metrics::Metrics;
 use crate::pacer::Pacers;
 use crate::quiesce::ActiveShards;
+use crate::space::Spaces;
 use crate::spans::Spans;
 use crate::status::Fault;
 use crate::throttle::Throttle;
@@ -16,16 +17,11 @@ use crate::wire::{self, Answer, FrameKind, Refusal};
 use flotilla_store::NodeLevel;
 use flotilla_types::{Clock, FeatureLevel, Monotonic, NodeId, Random, ShardId};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
-
-/// After a peer reports a full disk, no shard sends it records for this long.
-const FULL_PAUSE: Duration = Duration::from_secs(1);
-/// How long a peer's report of a full disk, and an exemption from it, are valid.
-const FULL_TTL: Duration = Duration::from_secs(3);
 
 /// The peers are notified of a frame from this size, this long before it.
 const HUGE_FRAME_BYTES: usize = 8 << 20;
@@ -44,10 +40,7 @@ pub(crate) struct Links {
     pub gathering: Gathering,
     /// Requests without an answer yet. Bounded by the callers: each shard has a bounded pipeline per replica.
     waiting: Mutex<HashMap<u64, Asked>>,
-    /// Peers without room for records, and when each last said so.
-    full: Mutex<BTreeMap<NodeId, Monotonic>>,
-    /// By peer: the shards whose records are replicated to or from it despite a full disk, and since when.
-    exempt: Mutex<BTreeMap<NodeId, (BTreeSet<ShardId>, Monotonic)>>,
+    pub spaces: Mutex<Spaces>,
     pub claims: Mutex<Claims>,
     pub detector: Mutex<Detector>,
     pub support: Arc<Support>,
@@ -135,8 +128,7 @@ impl Links {
             spans,
             gathering: Gathering::default(),
             waiting: Mutex::default(),
-            full: Mutex::default(),
-            exempt: Mutex::default(),
+            spaces: Mutex::default(),
             up: Notify::new(),
             clock,
             // A random start: answers to requests of an earlier run of this process must not match.
@@ -258,34 +250,6 @@ impl Links {
         }
     }
 
-    /// A peer reported that it has no room for records.
-    pub fn note_full(&self, peer: NodeId) {
-        self.full.lock().insert(peer, self.clock.monotonic());
-    }
-
-    /// Whether the peer reported that within [`FULL_PAUSE`].
-    pub fn is_full(&self, peer: NodeId) -> bool {
-        let said = self.full.lock().get(&peer).copied();
-        said.is_some_and(|said| self.clock.monotonic().since(said) < FULL_PAUSE)
-    }
-
-    /// The peers that have rejected records within [`FULL_TTL`].
-    pub fn full_peers(&self) -> Vec<NodeId> {
-        let is_recent = |said: &Monotonic| self.clock.monotonic().since(*said) < FULL_TTL;
-        self.full.lock().iter().filter(|(_, said)| is_recent(said)).map(|(peer, _)| *peer).collect()
-    }
-
-    pub fn set_exempt(&self, peer: NodeId, shards: BTreeSet<ShardId>) {
-        self.exempt.lock().insert(peer, (shards, self.clock.monotonic()));
-    }
-
-    pub fn is_exempt(&self, peer: NodeId, shard: ShardId) -> bool {
-        let (exempt, now) = (self.exempt.lock(), self.clock.monotonic());
-        exempt
-            .get(&peer)
-            .is_some_and(|(shards, since)| shards.contains(&shard) && now.since(*since) < FULL_TTL)
-    }
-
     pub fn is_working(&self, node: NodeId) -> bool {
         self.detector.lock().fault(node).is_none()
     }
@@ -303,6 +267,11 @@ impl Links {
     /// Whether the feature level allows [support](crate::liveness::support), notices and probes.
     pub fn has_support(&self) -> bool {
         self.support.is_enabled()
+    }
+
+    /// Whether the feature level lets liveness frames report the state of the disks.
+    pub fn has_disk_reports(&self) -> bool {
+        self.level.current() >= FeatureLevel::V0_4
     }
 
     /// The connections to `peer` are lost: fails all requests that wait for its answers.

@@ -10,12 +10,13 @@ pub(crate) mod support;
 use crate::election::LeaderLoss;
 use crate::host::Host;
 use crate::metrics::FaultLabel;
+use crate::space::Space;
 use crate::status::Fault;
 use crate::transport::{Frame, PeerState, data_connection};
-use crate::wire::liveness::{self as wire, Extension, Notice, Promise};
+use crate::wire::liveness::{self as wire, Condition, DiskReport, Extension, Notice, Promise};
 use detector::Change;
 use flotilla_types::{FeatureLevel, NodeId, ShardId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -27,14 +28,32 @@ const PROBE_INTERVALS: u64 = 2;
 const LARGE_PROBE_INTERVALS: u64 = 32;
 
 impl Host {
-    /// Why `node` does not work, in this node's view. This node itself can only have stalled request threads.
+    /// Why `node` does not work, in this node's view. This node itself can only have stalled request threads or a stalled disk.
     pub fn fault(&self, node: NodeId) -> Option<Fault> {
         self.links.detector.lock().fault(node)
     }
 
-    /// Whether the node is heard, hears this one, and its data connections and request threads make progress.
+    /// Whether the node is heard, hears this one, and its data connections, request threads and disk make progress.
     pub fn is_working(&self, node: NodeId) -> bool {
         self.links.is_working(node)
+    }
+
+    /// Whether an operation of this node's disk hangs or has just done so, even if no other node is better off.
+    pub fn is_disk_stalled(&self) -> bool {
+        self.links.detector.lock().disk_condition() == Condition::Stalled
+    }
+
+    /// How long a busy leader's commit on these voters takes if their disks have no backlog. It waits for the commit in
+    /// progress and for its own, each with up to two syncs. `None` below feature level 17, and without a majority.
+    pub fn base_commit_time(&self, voters: &BTreeSet<NodeId>) -> Option<Duration> {
+        let own = self.links.has_disk_reports().then(|| (self.store.load().base_latency, Duration::ZERO))?;
+        let detector = self.links.detector.lock();
+        let of =
+            |node: &NodeId| if *node == self.links.node { Some(own) } else { detector.base_latencies(*node) };
+        let mut times: Vec<Duration> =
+            voters.iter().filter_map(of).map(|(sync, trip)| 4 * sync + 2 * trip).collect();
+        times.sort_unstable();
+        times.get(voters.len() / 2).copied()
     }
 
     /// How long the node has worked without a fault.
@@ -107,8 +126,12 @@ impl Host {
     fn detect_faults(self: &Arc<Self>) {
         let peers = self.links.transport.peers();
         self.links.claims.lock().set_members(&peers);
+        self.links.spaces.lock().set_members(&peers);
+        let load = self.store.load();
+        self.intake.backlogs.adapt(load);
         let mut detector = self.links.detector.lock();
-        let changes = detector.tick(self.links.now(), &peers, |peer| self.intake.is_full(peer));
+        detector.record_disk(load.oldest_operation);
+        let changes = detector.tick(self.links.now(), &peers, |peer| self.intake.backlogs.is_full(peer));
         for fault in Fault::ALL {
             let count = peers.iter().filter(|peer| detector.fault(**peer) == Some(fault)).count();
             self.links
@@ -139,6 +162,7 @@ impl Host {
     /// Sends a frame to every peer, or with `news_only` to those that lack a change.
     fn send_liveness(&self, news_only: bool) {
         let links = &self.links;
+        let disk = links.has_disk_reports().then(|| self.disk_report());
         for peer in self.connected_peers() {
             let is_due = links.support.take_due(peer);
             let mut frame = links.claims.lock().frame(peer, news_only);
@@ -148,11 +172,17 @@ impl Host {
             frame.suspends_timers = self.level() >= FeatureLevel::V0_2;
             frame.extension = links.has_support().then(|| {
                 let connections = links.transport.data_connections(peer);
-                let report = links.detector.lock().report(peer, connections as u8);
+                let report = links.detector.lock().report(peer, connections as u8, disk);
                 Extension { report, promise: links.support.promise(peer) }
             });
             self.post(peer, wire::encode(&frame));
         }
+    }
+
+    fn disk_report(&self) -> DiskReport {
+        let condition = self.links.detector.lock().disk_condition();
+        let is_full = self.links.spaces.lock().own != Space::Available;
+        DiskReport { condition, is_full, base_latency: self.store.load().base_latency }
     }
 
     fn publish_leaders(&self) {
@@ -197,6 +227,8 @@ impl Host {
         if links.support.identify(from, (incarnation, promise.is_some()), links.number()) {
             self.peers_changed.notify_one();
         }
+        let disk = report.as_ref().and_then(|report| report.disk);
+        links.spaces.lock().record_report(from, disk.is_some_and(|disk| disk.is_full));
         let news = links.claims.lock().hear(from, frame);
         let is_connected = links.transport.state(from) == PeerState::Up;
         let changes = links.detector.lock().hear(from, report, is_connected, links.now());
@@ -278,16 +310,17 @@ impl Host {
 fn log_change(own: NodeId, Change { node: peer, before, after }: Change) {
     match (before, after) {
         (_, Some(fault)) if peer == own => tracing::warn!("this node {fault}; handing over its leaders"),
+        (Some(Fault::DiskStalled), None) if peer == own => tracing::info!("the disk is working again"),
         (_, None) if peer == own => tracing::info!("the request threads are running again"),
         (None, Some(Fault::Silent)) => tracing::warn!(%peer, "peer is not responding"),
         (Some(Fault::Silent), None | Some(Fault::Unheard)) => {
             tracing::info!(%peer, "peer is responding again");
         }
-        (_, Some(fault @ (Fault::DataStalled | Fault::RequestsStalled)))
+        (_, Some(fault @ (Fault::DataStalled | Fault::RequestsStalled | Fault::DiskStalled)))
         | (None, Some(fault @ Fault::Unheard)) => {
             tracing::warn!(%peer, "peer {fault}");
         }
-        (Some(Fault::DataStalled | Fault::RequestsStalled), None) => {
+        (Some(Fault::DataStalled | Fault::RequestsStalled | Fault::DiskStalled), None) => {
             tracing::info!(%peer, "peer is working again");
         }
         _ => {}

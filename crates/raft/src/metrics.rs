@@ -68,7 +68,7 @@ flotilla_types::metrics! {
     frames_malformed: Counter = register("frames_malformed", "Frames that were damaged or malformed");
     frames_refused_busy: Counter = register("frames_refused_busy", "Frames rejected because too many were queued");
     frames_refused_full: Counter = register("frames_refused_full", "Frames with records rejected because the disk is full");
-    full: Gauge = register("full", "1 while records from other leaders are rejected because the disk is full");
+    full: Gauge = register("full", "1 while the disk is too full for the records of other leaders");
     snapshots_installed: Counter = register("snapshots_installed", "Snapshots installed on this node");
     reversions: Counter = register("reversions", "Responses from a peer that had lost acknowledged entries");
     cache_bytes: Gauge = register_with_unit("cache", "Size of the in-memory cache of recent entries", Unit::Bytes);

@@ -63,7 +63,7 @@ impl Shard {
         }
         // An idle shard may be unable to quiesce, and must not keep the memory of busy ones.
         self.log.evict();
-        if !is_settled || self.last_if_applied().is_none() || self.watchdog.lock().is_hung {
+        if !is_settled || self.last_if_applied().is_none() {
             return;
         }
         let gate = self.gate.lock();

@@ -2,6 +2,7 @@
 
 use crate::barrier::Barrier;
 use crate::campaign::Campaign;
+use crate::commit_wait::CommitWait;
 use crate::election::Election;
 use crate::error::{Error, ProposeError};
 use crate::lease::Acknowledgements;
@@ -13,7 +14,6 @@ use crate::proposal::{Gate, Known, Released, ReplySender, Waiting, WriteResult, 
 use crate::replica::Replica;
 use crate::status::{Leadership, Progress, ReplicaStatus};
 use crate::types::{Data, Raft, Reply, Types, from_raft, node, raft_id};
-use crate::watchdog::Watchdog;
 use bytes::Bytes;
 use flotilla_machine::Command;
 use flotilla_types::trace::{Journey, Stage};
@@ -56,7 +56,7 @@ pub struct Shard {
     /// See [`Leadership::is_isolated`]. Written by the ticker.
     pub(crate) isolated: AtomicBool,
     pub(crate) election: Election,
-    pub(crate) watchdog: Mutex<Watchdog>,
+    pub(crate) commit_wait: CommitWait,
     /// A task waits for its turn to contact the followers.
     pub(crate) is_contact_queued: AtomicBool,
     pub(crate) started_at: Monotonic,

@@ -14,8 +14,8 @@ pub struct Leadership {
     pub term: Term,
     /// This node leads and has applied everything from before its term: it can serve.
     pub is_leader: bool,
-    /// This node leads but cannot reach a majority, which may have elected another leader. It refuses requests and
-    /// does not advertise itself until the majority is back.
+    /// This node leads but cannot reach a majority, or its disk has stalled, so the others may have elected another
+    /// leader. It refuses requests and does not advertise itself until that ends.
     pub is_isolated: bool,
     /// Both sets are shared, because every request copies this struct.
     pub voters: Arc<BTreeSet<NodeId>>,
@@ -79,11 +79,19 @@ pub enum Fault {
     DataStalled = 4,
     /// Its request threads do not run, while those of another node do. It can still be a follower.
     RequestsStalled = 5,
+    /// A read or write of its disk does not return, while those of another node do. It can still vote if its writes work.
+    DiskStalled = 6,
 }
 
 impl Fault {
-    pub const ALL: [Self; 5] =
-        [Self::Disconnected, Self::Silent, Self::Unheard, Self::DataStalled, Self::RequestsStalled];
+    pub const ALL: [Self; 6] = [
+        Self::Disconnected,
+        Self::Silent,
+        Self::Unheard,
+        Self::DataStalled,
+        Self::RequestsStalled,
+        Self::DiskStalled,
+    ];
 
     /// As it appears in labels.
     pub const fn name(self) -> &'static str {
@@ -93,12 +101,13 @@ impl Fault {
             Self::Unheard => "unheard",
             Self::DataStalled => "data_stalled",
             Self::RequestsStalled => "requests_stalled",
+            Self::DiskStalled => "disk_stalled",
         }
     }
 
     /// Whether the two nodes cannot replicate. Either of them may be the cause.
     pub const fn is_of_link(self) -> bool {
-        !matches!(self, Self::RequestsStalled)
+        !matches!(self, Self::RequestsStalled | Self::DiskStalled)
     }
 }
 
@@ -111,6 +120,7 @@ impl std::fmt::Display for Fault {
             Self::Unheard => "does not receive this node's frames",
             Self::DataStalled => "has stalled data connections",
             Self::RequestsStalled => "has stalled request threads",
+            Self::DiskStalled => "has a stalled disk",
         })
     }
 }

@@ -38,8 +38,8 @@ impl Host {
                 tokio::time::sleep(period).await;
                 let Some(host) = running(&host) else { return };
                 if !host.is_working(host.links.node) {
-                    // Raft still runs on a node with stalled request threads, so the node remains a follower.
-                    host.hand_over(&|node| host.links.detector.lock().is_responsive(node)).await;
+                    // The node's links work, so it remains a follower.
+                    host.hand_over(&|node| host.links.detector.lock().is_better_off(node)).await;
                 }
             }
         });

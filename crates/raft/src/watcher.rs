@@ -18,8 +18,8 @@ impl Shard {
         let (links, shard) = (&self.links, self.id());
         // Locked first, so that the latest state is stored last.
         let mut claims = links.claims.lock();
-        let (now, is_hung) = (self.leadership(), self.watchdog.lock().is_hung);
-        let leads = now.leader == Some(links.node) && !now.is_isolated && !is_hung && !self.is_stopped();
+        let now = self.leadership();
+        let leads = now.leader == Some(links.node) && !now.is_isolated && !self.is_stopped();
         let quiesced = leads && self.is_quiesced() && !links.has_support();
         if claims.lead(LeaderClaim { shard, term: now.term, leads, quiesced }) {
             links.support.news.notify_one();

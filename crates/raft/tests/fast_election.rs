@@ -178,7 +178,7 @@ async fn a_candidate_that_lacks_entries_gives_way_to_one_that_has_them() {
         cluster.converge(shard).await;
         let leader = cluster.leader(shard).await;
         let (behind, level) = if number % 2 == 0 { (2, 3) } else { (3, 2) };
-        cluster.host(NodeId(behind)).set_full(true);
+        cluster.host(NodeId(behind)).set_space(flotilla_raft::Space::Exhausted);
         for _ in 0..5 {
             cluster.append(shard, b"on two of three").await;
         }
@@ -190,7 +190,7 @@ async fn a_candidate_that_lacks_entries_gives_way_to_one_that_has_them() {
         })
         .await;
         println!("{shard}: the other leads after {:?}", start.elapsed());
-        cluster.host(NodeId(behind)).set_full(false);
+        cluster.host(NodeId(behind)).set_space(flotilla_raft::Space::Available);
         assert_eq!(offset(&cluster.append(shard, b"y").await), 6);
         cluster.converge(shard).await;
         assert_one_leader_per_term(&witnesses(&cluster));

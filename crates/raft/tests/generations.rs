@@ -173,7 +173,7 @@ async fn a_learner_is_not_caught_up_while_it_lacks_many_bytes_in_few_entries() {
     change(&leader, AddLearners([learner].into())).await.unwrap();
     wait_until_caught_up(&leader, learner).await;
     // With a full disk it refuses records, but still responds to heartbeats.
-    cluster.host(learner.node).set_full(true);
+    cluster.host(learner.node).set_space(flotilla_raft::Space::Exhausted);
     for (mib, is_caught_up) in [(1, true), (2, true), (3, true), (4, false)] {
         cluster.append(SHARD, &vec![0; 1 << 20]).await;
         assert_eq!(
@@ -182,7 +182,7 @@ async fn a_learner_is_not_caught_up_while_it_lacks_many_bytes_in_few_entries() {
             "{mib} MiB behind"
         );
     }
-    cluster.host(learner.node).set_full(false);
+    cluster.host(learner.node).set_space(flotilla_raft::Space::Available);
     wait_until_caught_up(&leader, learner).await;
 }
 

@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, SHARD, command, offset};
 use flotilla_raft::store::Store;
 use flotilla_raft::{Config, Fault};
-use flotilla_types::NodeId;
+use flotilla_types::{FeatureLevel, NodeId};
 use futures::FutureExt;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -15,6 +15,7 @@ enum Stall {
     /// From one node to another.
     Data(&'static [(u32, u32)]),
     Requests(&'static [u32]),
+    Disks(&'static [u32]),
 }
 
 #[tokio::test(start_paused = true)]
@@ -27,6 +28,9 @@ async fn a_stalled_leader_is_replaced_only_by_a_node_that_works() {
         (Stall::Requests(&[1]), Some(Fault::RequestsStalled), true),
         (Stall::Requests(&[1, 3]), Some(Fault::RequestsStalled), true),
         (Stall::Requests(&[1, 2, 3]), None, false),
+        (Stall::Disks(&[1]), Some(Fault::DiskStalled), true),
+        (Stall::Disks(&[1, 3]), Some(Fault::DiskStalled), true),
+        (Stall::Disks(&[1, 2, 3]), None, false),
     ] {
         let cluster = Cluster::start(3, Config::default()).await;
         cluster.start_shard(SHARD, &[1, 2, 3]).await;
@@ -37,6 +41,7 @@ async fn a_stalled_leader_is_replaced_only_by_a_node_that_works() {
             Stall::Data(links) => {
                 links.iter().for_each(|(from, to)| cluster.net.stall_data(NodeId(*from), NodeId(*to)));
             }
+            Stall::Disks(nodes) => nodes.iter().for_each(|id| cluster.stores[&NodeId(*id)].set_hanging(true)),
             Stall::Requests(nodes) => {
                 unpolled.extend(nodes.iter().map(|id| cluster.host(NodeId(*id)).watch_requests().boxed()));
             }
@@ -57,10 +62,11 @@ async fn a_stalled_leader_is_replaced_only_by_a_node_that_works() {
         if is_replaced {
             assert_eq!(offset(&cluster.append(SHARD, b"second").await), 1);
             let error = cluster.shard(leader, SHARD).transfer_leadership(LEADER).await.unwrap_err();
-            assert!(error.to_string().contains("node 1 has stalled"), "{error}");
+            assert!(error.to_string().contains(&format!("node 1 {}", fault.unwrap())), "{error}");
         }
         unpolled.clear();
         cluster.net.heal();
+        cluster.stores.values().for_each(|store| store.set_hanging(false));
         sleep(Duration::from_secs(5)).await;
         cluster.converge(SHARD).await;
         assert_eq!(
@@ -71,16 +77,41 @@ async fn a_stalled_leader_is_replaced_only_by_a_node_that_works() {
     }
 }
 
+/// openraft cannot hand over a shard whose core waits for the disk. A disk that is only busy moves no leader.
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_core_waits_for_its_disk_is_replaced() {
+async fn a_leader_whose_core_waits_for_its_disk_is_replaced_if_the_disk_hangs() {
+    for (level, hanging, is_replaced) in [
+        (FeatureLevel::LATEST, &[1][..], true),
+        (FeatureLevel::V0_3, &[1], true),
+        (FeatureLevel::LATEST, &[1, 2, 3], false),
+        (FeatureLevel::V0_3, &[1, 2, 3], false),
+        (FeatureLevel::LATEST, &[], false),
+    ] {
+        let cluster = Cluster::start_at(level, Config::default()).await;
+        cluster.start_shard(SHARD, &[1, 2, 3]).await;
+        cluster.append(SHARD, b"first").await;
+        let _whole_write_queue = cluster.nodes[&LEADER].store.reserve(1 << 30).await;
+        hanging.iter().for_each(|id| cluster.stores[&NodeId(*id)].set_hanging(true));
+        let shard = cluster.shard(LEADER, SHARD);
+        let _waiting = shard.propose(command(b"x"), "x".into());
+        sleep(Duration::from_secs(10)).await;
+        assert!(shard.commit_wait() > Some(Duration::from_secs(9)));
+        let found = (cluster.leader(SHARD).await != LEADER, !shard.leadership().can_serve());
+        assert_eq!(found, (is_replaced, is_replaced), "level {level}, {hanging:?}");
+        if is_replaced {
+            assert_eq!(offset(&cluster.append(SHARD, b"second").await), 1);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_counts_as_stalled_for_as_long_again_as_it_has() {
     let cluster = Cluster::start(3, Config::default()).await;
-    cluster.start_shard(SHARD, &[1, 2, 3]).await;
-    cluster.append(SHARD, b"first").await;
-    let _whole_write_queue = cluster.nodes[&LEADER].store.reserve(1 << 30).await;
-    let shard = cluster.shard(LEADER, SHARD);
-    let _waiting = shard.propose(command(b"x"), "x".into());
-    sleep(Duration::from_secs(4)).await;
-    assert!(shard.commit_wait() > Some(Duration::from_secs(3)));
-    assert_ne!(cluster.leader(SHARD).await, LEADER);
-    assert_eq!(offset(&cluster.append(SHARD, b"second").await), 1);
+    cluster.stores[&LEADER].set_hanging(true);
+    sleep(Duration::from_secs(20)).await;
+    cluster.stores[&LEADER].set_hanging(false);
+    for fault in [Some(Fault::DiskStalled), None] {
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(cluster.host(NodeId(2)).fault(LEADER), fault);
+    }
 }

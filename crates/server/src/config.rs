@@ -207,6 +207,9 @@ pub struct Limits {
     /// memory before anything is refused. A connection's window grows from this budget while it limits the client, and
     /// unused windows shrink when the budget runs low. Default 2GiB. At least 64KiB for each of `connections`.
     pub receive_bytes: ByteSize,
+    /// Memory for the gRPC requests that are being received or handled, by their decompressed size. Further requests wait.
+    /// Default 4GiB.
+    pub request_bytes: ByteSize,
     /// Memory for the requests of Kafka clients. Default 512MiB.
     pub kafka_buffer_bytes: ByteSize,
     /// Memory for the request bodies and exports of the web port. Default 256MiB.
@@ -418,6 +421,7 @@ impl Default for Limits {
             stream_window_bytes: ByteSize(0),
             connection_window_bytes: ByteSize(0),
             receive_bytes: ByteSize(2 << 30),
+            request_bytes: ByteSize(4 << 30),
             kafka_buffer_bytes: ByteSize(flotilla_kafka::BUFFER_BYTES as u64),
             web_buffer_bytes: ByteSize(256 << 20),
             memory_bytes: ByteSize(0),

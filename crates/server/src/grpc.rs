@@ -1,6 +1,6 @@
 //! The public contract over gRPC: wire to vocabulary, one call of the broker, vocabulary to wire.
 //!
-//! Start with [`transport`] (HTTP/2), [`call`] (the context of each request) and [`status`] (the only place where a
+//! Start with [`transport`] (HTTP/2), `requests` (their memory), [`call`] (the context of each request) and [`status`] (the only place where a
 //! failure becomes a status), then one file per service.
 //!
 //! A connection that lacks TLS or a required certificate gets `UNAUTHENTICATED` with an explanation for its first requests,
@@ -30,9 +30,9 @@ mod on_wake;
 mod produce;
 pub mod queue;
 mod recovery;
+mod requests;
 mod schemas;
 mod scrub;
-mod send_size;
 mod size;
 mod spans;
 pub mod status;
@@ -106,7 +106,13 @@ pub fn routes(
     authenticator: Option<Authenticator>,
     health: HealthReporter,
 ) -> Result<Routes, tonic_reflection::server::Error> {
-    let decode = api.limits.decode_bytes();
+    let methods = requests::Methods::new(&api.limits, &api.metrics);
+    // `requests` limits and inflates the messages of the API. tonic only checks the name of their encoding.
+    macro_rules! limited {
+        ($server:expr, $max_bytes:expr) => {
+            $server.accept_compressed(Gzip).max_decoding_message_size($max_bytes)
+        };
+    }
     let ids = (Arc::<str>::from(api.broker.cluster().to_string()), api.broker.node());
     let reflection = || {
         tonic_reflection::server::Builder::configure()
@@ -115,50 +121,24 @@ pub fn routes(
     };
     let mut routes = Routes::default();
     *routes.axum_router_mut() = axum::Router::new().fallback(unknown_method::respond);
+    let health = tonic_health::server::HealthService::from_health_reporter(health);
     let routes = routes
-        .add_service(LogServer::new(api.clone()).accept_compressed(Gzip).max_decoding_message_size(decode))
-        .add_service(
-            MessagingServer::new(api.clone()).accept_compressed(Gzip).max_decoding_message_size(decode),
-        )
-        .add_service(
-            AdminServer::new(api.clone())
-                .accept_compressed(Gzip)
-                .max_decoding_message_size(GROUP_MESSAGE_BYTES),
-        )
-        .add_service(
-            ClusterServer::new(api.clone())
-                .accept_compressed(Gzip)
-                .max_decoding_message_size(CONTROL_MESSAGE_BYTES),
-        )
-        .add_service(
-            GroupsServer::new(api.clone())
-                .accept_compressed(Gzip)
-                .max_decoding_message_size(GROUP_MESSAGE_BYTES),
-        )
-        .add_service(
-            QueueServer::new(api.clone())
-                .accept_compressed(Gzip)
-                .max_decoding_message_size(GROUP_MESSAGE_BYTES),
-        )
-        .add_service(
-            SchemasServer::new(api.clone())
-                .accept_compressed(Gzip)
-                .max_decoding_message_size(GROUP_MESSAGE_BYTES),
-        )
-        .add_service(
-            TransactionsServer::new(api)
-                .accept_compressed(Gzip)
-                .max_decoding_message_size(GROUP_MESSAGE_BYTES),
-        )
-        .add_service(
-            tonic_health::pb::health_server::HealthServer::new(
-                tonic_health::server::HealthService::from_health_reporter(health),
-            )
-            .accept_compressed(Gzip),
-        )
-        .add_service(reflection().build_v1()?.accept_compressed(Gzip))
-        .add_service(reflection().build_v1alpha()?.accept_compressed(Gzip));
-    let router = routes.into_axum_router().layer(axum::middleware::from_fn(send_size::explain));
+        .add_service(limited!(LogServer::new(api.clone()), usize::MAX))
+        .add_service(limited!(MessagingServer::new(api.clone()), usize::MAX))
+        .add_service(limited!(AdminServer::new(api.clone()), usize::MAX))
+        .add_service(limited!(ClusterServer::new(api.clone()), usize::MAX))
+        .add_service(limited!(GroupsServer::new(api.clone()), usize::MAX))
+        .add_service(limited!(QueueServer::new(api.clone()), usize::MAX))
+        .add_service(limited!(SchemasServer::new(api.clone()), usize::MAX))
+        .add_service(limited!(TransactionsServer::new(api), usize::MAX))
+        .add_service(limited!(
+            tonic_health::pb::health_server::HealthServer::new(health),
+            requests::SMALL_BYTES
+        ))
+        .add_service(limited!(reflection().build_v1()?, requests::SMALL_BYTES))
+        .add_service(limited!(reflection().build_v1alpha()?, requests::SMALL_BYTES));
+    let router =
+        routes.into_axum_router().layer(axum::middleware::from_fn_with_state(methods, requests::read));
     let router = match authenticator {
         None => router,
         Some(authenticator) => {
@@ -175,10 +155,6 @@ fn count<N: Copy + std::fmt::Display, U: TryFrom<N>>(field: &'static str, number
 
 const STOPPING: &str = "node is stopping";
 const TOKEN_ENDED: &str = "the stream's token or certificate is no longer valid";
-/// Control calls are small.
-const CONTROL_MESSAGE_BYTES: usize = 1 << 20;
-/// Fits the most offsets, settlements or ACLs of one call.
-const GROUP_MESSAGE_BYTES: usize = 4 << 20;
 
 /// Tells load balancers whether to send calls here. Under the empty name and each service's.
 pub async fn report_health(health: &HealthReporter, serving: bool) {

@@ -104,6 +104,10 @@ flotilla_types::metrics! {
         register("flotilla_server_connections_refused", "Connections closed at once because of `limits.connections`, `limits.kafka_connections`, `limits.web_connections` or `limits.connections_per_address`");
     connection_limit: Family<ListenerLabel, Gauge> =
         register("flotilla_server_connection_limit", "Maximum number of connections, after fitting the settings to the limit on open files");
+    request_memory: Gauge =
+        register_with_unit("flotilla_server_request_memory", "Memory that gRPC requests have reserved; see `limits.request_bytes`", Unit::Bytes);
+    requests_refused: Counter =
+        register("flotilla_server_requests_refused", "gRPC requests rejected with `OVERLOADED` because of `limits.request_bytes`");
     memory_limit: Gauge =
         register_with_unit("flotilla_server_memory_limit", "Memory available to the process at its start; 0 if unknown", Unit::Bytes);
     handshakes_failed: Family<ListenerLabel, Counter> =

@@ -33,6 +33,16 @@ impl CommitSize {
         self.limit
     }
 
+    /// The limit, while the disk's bandwidth keeps it below the maximum.
+    pub fn lowered_limit(&self) -> Option<usize> {
+        (self.limit < self.max).then_some(self.limit)
+    }
+
+    /// The latency of a small sync.
+    pub fn latency(&self) -> Duration {
+        self.latency.unwrap_or_default()
+    }
+
     /// Records one write and sync of the log.
     pub fn record_sync(&mut self, bytes: usize, took: Duration) {
         if bytes <= LATENCY_SAMPLE_MAX_BYTES {
@@ -45,7 +55,7 @@ impl CommitSize {
         if bytes < BYTES_MIN / 2 {
             return;
         }
-        let latency = self.latency.unwrap_or_default() * SYNCS;
+        let latency = self.latency() * SYNCS;
         let allowed = TRANSFER_TIME.max(latency * LATENCY_FACTOR);
         let transfer = took.saturating_sub(latency);
         let fitting = bytes as u128 * allowed.as_micros() / transfer.as_micros().max(1);

@@ -78,6 +78,11 @@ impl Faults {
         }
     }
 
+    /// The time that [`Faults::next_sync`] adds to a sync.
+    pub(crate) fn sync_delay(&self) -> Duration {
+        self.delay_sync
+    }
+
     /// Whether syncs are skipped, the marker's too.
     pub(crate) fn loses_syncs(&self) -> bool {
         planted(Mutant::NoFsync)

@@ -80,6 +80,11 @@ pub trait Store: Send + Sync + Debug + 'static {
         Duration::ZERO
     }
 
+    /// What the disk is doing, and how fast. Does not block.
+    fn load(&self) -> DiskLoad {
+        DiskLoad::default()
+    }
+
     /// The last [`ReadError::Io`] of the past few seconds. Does not block.
     fn recent_read_error(&self) -> Option<ReadError> {
         None
@@ -151,6 +156,17 @@ pub struct DiskUsage {
     pub used: u64,
     /// The part of `total` that is unused, but reserved for root. `df` counts it neither as used nor as available.
     pub reserved: u64,
+}
+
+/// The progress and the speed of a disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskLoad {
+    /// Identifies the read or write that has been running for the longest time. The caller measures that time.
+    pub oldest_operation: Option<u64>,
+    /// The latency of a sync with few bytes, which a lower load would not reduce.
+    pub base_latency: Duration,
+    /// The size to which the disk's bandwidth limits a commit. `None` if only the configuration limits it.
+    pub commit_bytes: Option<usize>,
 }
 
 /// The right to queue some bytes. Dropping it gives it back.

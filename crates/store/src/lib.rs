@@ -100,7 +100,9 @@ pub use chunks::{ChunkCopy, ChunkError, ChunkReader, ChunkWriter, Chunks};
 pub use config::Config;
 pub use error::{OpenError, ReadError, WriteError};
 pub use identity::Identity;
-pub use interface::{Applied, DiskUsage, Permit, Purged, ReplicaRecord, ShardMarks, Store, VisitRow};
+pub use interface::{
+    Applied, DiskLoad, DiskUsage, Permit, Purged, ReplicaRecord, ShardMarks, Store, VisitRow,
+};
 pub use level::{NodeLevel, RaiseError};
 #[cfg(feature = "rocks")]
 pub use log_writer::OnFatal;

@@ -32,6 +32,7 @@ use crate::tails::Tails;
 use crate::watchdog::Watchdog;
 use crate::write::{Write, Written};
 use flotilla_types::{Clock, JobWrite, LogId, LogIndex, Mutant, ShardId, Term, planted};
+use parking_lot::Mutex;
 use rocksdb::{DB, WriteBatch, WriteOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -84,7 +85,7 @@ pub(crate) struct LogWriter {
     pub marker: Arc<MarkerWriter>,
     pub work: Arc<Work>,
     pub chunks: ChunkDirectory,
-    pub commit_size: CommitSize,
+    pub commit_size: Arc<Mutex<CommitSize>>,
     pub faults: Arc<Faults>,
     pub clock: Arc<dyn Clock>,
     pub metrics: Metrics,
@@ -99,7 +100,7 @@ impl LogWriter {
     /// is synced, or `None` if writing failed.
     pub fn run(mut self) -> Option<u64> {
         let watchdog = Arc::clone(&self.watchdog);
-        while let Some(jobs) = self.queue.take(self.commit_size.limit()) {
+        while let Some(jobs) = self.queue.take(self.commit_limit()) {
             match watchdog.watch("a sync", || self.commit(&jobs)) {
                 Ok((written, log_bytes, synced)) => {
                     let superseded = superseded(&jobs);
@@ -128,6 +129,10 @@ impl LogWriter {
                 None
             }
         }
+    }
+
+    fn commit_limit(&self) -> usize {
+        self.commit_size.lock().limit()
     }
 
     /// Also returns how many bytes the commit took of the write-ahead log, and whether it was synced.
@@ -172,7 +177,7 @@ impl LogWriter {
         self.sync_latency.finish(synced, sync);
         self.log.segments().table().written(sync);
         if sync {
-            self.commit_size.record_commit(weight, synced.since(taken));
+            self.commit_size.lock().record_commit(weight, synced.since(taken));
             self.presence.check()?;
             self.marker.synced(self.number);
             self.synced_batch.store(self.number, Ordering::Release);
@@ -202,7 +207,8 @@ impl LogWriter {
         let (bytes, started) = (batch.size_in_bytes(), self.clock.monotonic());
         self.db.write_opt(batch, &options).map_err(|error| format!("write a batch: {error}"))?;
         if outcome == Sync::Done {
-            self.commit_size.record_sync(bytes, self.clock.monotonic().since(started));
+            let took = self.clock.monotonic().since(started) + self.faults.sync_delay();
+            self.commit_size.lock().record_sync(bytes, took);
         }
         if outcome == Sync::Failed {
             return Err("sync a batch: injected fault".to_owned());

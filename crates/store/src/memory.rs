@@ -6,7 +6,7 @@ mod tables;
 use crate::chunks::Chunks;
 use crate::error::{ReadError, WriteError};
 use crate::identity::Identity;
-use crate::interface::{DiskUsage, Permit, ShardMarks, Store, VisitRow};
+use crate::interface::{DiskLoad, DiskUsage, Permit, ShardMarks, Store, VisitRow};
 use crate::level::NodeLevel;
 use crate::tails::Tails;
 use crate::write::{Done, LogRow, Write, Written};
@@ -70,6 +70,7 @@ struct Inner {
     /// The size of the disk, if it is not the default.
     disk_bytes: Option<u64>,
     sync_latency: Duration,
+    load: DiskLoad,
 }
 
 impl std::fmt::Debug for Inner {
@@ -210,6 +211,16 @@ impl MemoryStore {
         self.inner.lock().sync_latency = latency;
     }
 
+    /// Sets whether a disk operation is reported as hanging. Reads and writes are not delayed.
+    pub fn set_hanging(&self, is_hanging: bool) {
+        self.inner.lock().load.oldest_operation = is_hanging.then_some(0);
+    }
+
+    /// The size of the writes that are queued.
+    pub fn queued_bytes(&self) -> usize {
+        self.inner.lock().queue.iter().map(|(write, _)| write.weight()).sum()
+    }
+
     /// Sets the reported size of the disk. Writes beyond it still succeed.
     pub fn set_disk_bytes(&self, bytes: u64) {
         self.inner.lock().disk_bytes = Some(bytes);
@@ -287,6 +298,10 @@ impl Store for MemoryStore {
 
     fn sync_latency(&self) -> Duration {
         self.inner.lock().sync_latency
+    }
+
+    fn load(&self) -> DiskLoad {
+        self.inner.lock().load
     }
 
     fn submit(&self, write: Write, done: Done) {

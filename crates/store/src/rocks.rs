@@ -18,7 +18,7 @@ use crate::disk::Disk;
 use crate::error::{OpenError, ReadError, WriteError};
 use crate::fault::Faults;
 use crate::identity::Identity;
-use crate::interface::{DiskUsage, Permit, ReplicaRecord, ShardMarks, Store};
+use crate::interface::{DiskLoad, DiskUsage, Permit, ReplicaRecord, ShardMarks, Store};
 use crate::level::NodeLevel;
 use crate::log_rows::LogRows;
 use crate::log_writer::{Breaker, LogWriter, OnFatal};
@@ -62,6 +62,7 @@ pub struct RocksStore {
     marker: Arc<MarkerWriter>,
     work: Arc<Work>,
     sync_latency: Arc<SyncLatency>,
+    commit_size: Arc<Mutex<CommitSize>>,
     watchdog: Arc<Watchdog>,
     presence: Arc<Presence>,
     breaker: Breaker,
@@ -151,6 +152,7 @@ impl RocksStore {
         let watchdog = Arc::new(Watchdog::new(config.sync_timeout));
         let synced_batch = Arc::new(AtomicU64::new(0));
         let sync_latency = Arc::new(SyncLatency::new(Arc::clone(&clock)));
+        let commit_size = Arc::new(Mutex::new(CommitSize::new(config.commit_max_bytes.get())));
         let writer = LogWriter {
             db: Arc::clone(&db),
             log: Arc::clone(&log),
@@ -164,7 +166,7 @@ impl RocksStore {
             marker: Arc::clone(&marker),
             work: Arc::clone(&work),
             chunks: chunks.clone(),
-            commit_size: CommitSize::new(config.commit_max_bytes.get()),
+            commit_size: Arc::clone(&commit_size),
             faults,
             clock: Arc::clone(&clock),
             metrics: metrics.clone(),
@@ -225,6 +227,7 @@ impl RocksStore {
             marker,
             work,
             sync_latency,
+            commit_size,
             watchdog,
             presence,
             breaker,
@@ -418,6 +421,11 @@ impl Store for RocksStore {
 
     fn sync_latency(&self) -> Duration {
         self.sync_latency.current()
+    }
+
+    fn load(&self) -> DiskLoad {
+        let (oldest_operation, size) = (self.watchdog.oldest(), self.commit_size.lock());
+        DiskLoad { oldest_operation, base_latency: size.latency(), commit_bytes: size.lowered_limit() }
     }
 
     fn recent_read_error(&self) -> Option<ReadError> {

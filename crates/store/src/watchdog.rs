@@ -6,6 +6,7 @@
 
 use flotilla_types::duration;
 use parking_lot::{Condvar, Mutex};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Checks per timeout.
@@ -16,6 +17,7 @@ pub(crate) struct Watchdog {
     timeout: Duration,
     /// One slot per concurrent operation; free slots are reused.
     operations: Mutex<Vec<Option<Operation>>>,
+    started: AtomicU64,
     stopped: Mutex<bool>,
     changed: Condvar,
 }
@@ -23,6 +25,8 @@ pub(crate) struct Watchdog {
 #[derive(Debug)]
 struct Operation {
     name: &'static str,
+    /// In the order of their starts.
+    number: u64,
     /// Checks that found it running.
     checks: u32,
 }
@@ -38,7 +42,13 @@ impl<F: FnMut()> Drop for Defer<F> {
 
 impl Watchdog {
     pub fn new(timeout: Duration) -> Self {
-        Self { timeout, operations: Mutex::default(), stopped: Mutex::new(false), changed: Condvar::new() }
+        Self {
+            timeout,
+            operations: Mutex::default(),
+            started: AtomicU64::new(0),
+            stopped: Mutex::new(false),
+            changed: Condvar::new(),
+        }
     }
 
     /// Runs `body` with a watchdog of its own, for the time before the store's threads start.
@@ -62,10 +72,16 @@ impl Watchdog {
             operations.push(None);
             operations.len() - 1
         });
-        operations[slot] = Some(Operation { name, checks: 0 });
+        operations[slot] =
+            Some(Operation { name, number: self.started.fetch_add(1, Ordering::Relaxed), checks: 0 });
         drop(operations);
         let _release = Defer(|| self.operations.lock()[slot] = None);
         operation()
+    }
+
+    /// The number of the operation that has been running for the longest time.
+    pub fn oldest(&self) -> Option<u64> {
+        self.operations.lock().iter().flatten().map(|operation| operation.number).min()
     }
 
     /// Ends the thread.
@@ -113,7 +129,9 @@ mod tests {
                 assert_eq!(watchdog.watch("a sync", || watchdog.find_hanging()), None);
             }
             assert_eq!(watchdog.find_hanging(), Some("a read"), "other operations do not hide it");
+            assert_eq!(watchdog.watch("a sync", || watchdog.oldest()), Some(100));
         });
         assert_eq!(watchdog.find_hanging(), None, "it has ended after all");
+        assert_eq!(watchdog.oldest(), None);
     }
 }

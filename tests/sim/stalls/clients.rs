@@ -110,7 +110,7 @@ impl Clients {
     }
 
     /// Sends a batch to the newest leader in the nodes' routing tables.
-    async fn write(&self, partition: PartitionId) -> Option<()> {
+    pub async fn write(&self, partition: PartitionId) -> Option<()> {
         let cluster = &self.caller.cluster;
         let leaders = cluster.ids().into_iter().filter_map(|id| {
             let routes = cluster.running(id)?.0.routes();

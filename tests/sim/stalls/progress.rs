@@ -115,7 +115,7 @@ async fn recover(clients: &Clients, stall: Stall, when: &str) -> Result<(), Stri
 }
 
 /// Neither an election, the balancer nor a requested transfer makes the node a leader.
-async fn hold(clients: &Clients, node: NodeId, when: &str) -> Result<(), String> {
+pub async fn hold(clients: &Clients, node: NodeId, when: &str) -> Result<(), String> {
     let cluster = &clients.caller.cluster;
     let before = cluster.latest_leaders();
     let regained = || {

@@ -23,7 +23,7 @@ fn initial_and_added_pods_advertise_addresses_with_their_namespace() {
         assert_eq!(settings["advertise"]["peer"], format!("{pod}.{service}:7501"));
         assert_eq!(settings["advertise"]["client"], format!("{pod}.{service}:7401"));
         assert_eq!(settings["listen"]["web_hosts"][2], service);
-        assert_eq!(settings["limits"]["receive_bytes"], "384MiB");
+        assert_eq!(settings["limits"]["receive_bytes"], json!(null), "it follows from the memory limit");
     }
 }
 

@@ -4,6 +4,7 @@ mod fields;
 pub(super) mod values;
 
 pub(super) use fields::Fields;
+use fields::cut;
 
 use super::needs::Need;
 use crate::access::Denied;
@@ -65,7 +66,8 @@ impl<'a> Audit<'a> {
 
     pub fn set_resources(&self, needs: &[Need<'_>]) {
         let distinct = needs.chunk_by(|a, b| a.1 == b.1).take(NAMED_MAX);
-        self.state.lock().resource = distinct.map(|same| same[0].1.to_string()).collect::<Vec<_>>().join(",");
+        self.state.lock().resource =
+            distinct.map(|same| cut(same[0].1.to_string())).collect::<Vec<_>>().join(",");
     }
 
     pub fn set_about(&self, about: &dyn Display) {
@@ -144,6 +146,7 @@ impl Drop for Audit<'_> {
             } else if !is_stale {
                 old.remove_shared(&mut new);
             }
+            let about = about.map(cut);
             // Existing log queries look for the marker in `about`.
             let about = match about.as_deref() {
                 _ if !dry_run => about.clone(),

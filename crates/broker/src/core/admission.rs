@@ -1,4 +1,5 @@
-//! Admission control: limits the produce bytes in flight, per node and per partition.
+//! Admission control: limits the produce bytes in flight, per node and per partition. A [`window`] also limits the time
+//! that the proposed ones need.
 //!
 //! A permit is taken before anything is queued and held until the outcome is known, also when the caller has
 //! stopped waiting. No other buffer queues requests. A request waits for capacity while earlier requests make
@@ -6,17 +7,25 @@
 //! timeout instead.
 
 mod capacity;
+pub(crate) mod window;
 
 use crate::config::Config;
 use crate::telemetry::metrics::Metrics;
 use capacity::{Capacity, Share};
 use flotilla_types::bytesize::ByteSize;
-use flotilla_types::{Monotonic, ShardId};
+use flotilla_types::{Monotonic, NodeId, ShardId};
 use parking_lot::{Mutex, RwLock};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
+use window::{Ticket, Window};
+
+/// Batches of up to this size have a reserve of this part of the node's limit, so that they do not wait behind large ones.
+const SMALL_BYTES: usize = 16 << 10;
+const SMALL_DIVISOR: u64 = 64;
+/// From this many sets of voters, the windows without batches are dropped.
+const WINDOWS_MAX: usize = 4096;
 
 /// A limit is reached. Nothing was queued.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +43,9 @@ pub struct Overloaded {
 #[derive(Debug)]
 pub struct Admission {
     node: Capacity,
+    small: Capacity,
     limits: Limits,
+    windows: RwLock<BTreeMap<BTreeSet<NodeId>, Arc<Window>>>,
     gates: RwLock<HashMap<ShardId, Arc<Gate>>>,
     metrics: Metrics,
 }
@@ -128,6 +139,8 @@ pub(crate) struct PartitionPermit {
     metrics: Metrics,
     _bytes: Share,
     _batch: Share,
+    /// Its place in the window of the partition's voters, if that applies.
+    pub ticket: Option<Ticket>,
 }
 
 impl PartitionPermit {
@@ -164,11 +177,15 @@ impl Admission {
             retry: config.overloaded_retry,
         };
         let node = Capacity::new(config.produce_in_flight_bytes.0);
-        Self { node, limits, gates: RwLock::default(), metrics }
+        let small = Capacity::new(node.limit / SMALL_DIVISOR);
+        Self { node, small, limits, windows: RwLock::default(), gates: RwLock::default(), metrics }
     }
 
     /// Waits for capacity for `bytes` on this node, for at most `timeout`.
     pub async fn admit(&self, bytes: usize, timeout: Duration) -> Result<Permit, Overloaded> {
+        if let Some(permit) = self.try_admit(bytes) {
+            return Ok(permit);
+        }
         let node = self
             .take(&self.node, bytes, timeout, "node_bytes", "produce bytes in flight of the node")
             .await?;
@@ -177,12 +194,24 @@ impl Admission {
 
     /// Like [`Admission::admit`], but does not wait.
     pub(crate) fn try_admit(&self, bytes: usize) -> Option<Permit> {
-        Some(self.permit(bytes, self.node.try_acquire(bytes)?))
+        self.node
+            .try_acquire(bytes)
+            .map(|node| self.permit(bytes, node))
+            .or_else(|| self.try_admit_small(bytes))
+    }
+
+    /// Takes a small batch from the reserve.
+    pub(crate) fn try_admit_small(&self, bytes: usize) -> Option<Permit> {
+        let is_small = bytes <= SMALL_BYTES && bytes as u64 <= self.small.limit;
+        Some(self.permit(bytes, is_small.then(|| self.small.try_acquire(bytes))??))
     }
 
     /// Like [`Admission::admit`], but waits without a time limit.
     pub(crate) async fn reserve(&self, bytes: usize) -> Permit {
-        self.permit(bytes, self.node.acquire(bytes).await)
+        match self.try_admit(bytes) {
+            Some(permit) => permit,
+            None => self.permit(bytes, self.node.acquire(bytes).await),
+        }
     }
 
     fn permit(&self, bytes: usize, node: Share) -> Permit {
@@ -256,7 +285,28 @@ impl Admission {
             metrics: self.metrics.clone(),
             _bytes: bytes,
             _batch: batch,
+            ticket: None,
         }
+    }
+
+    /// The window of the partitions that have these voters.
+    pub(crate) fn window(&self, voters: &BTreeSet<NodeId>) -> Arc<Window> {
+        if let Some(window) = self.windows.read().get(voters) {
+            return window.clone();
+        }
+        let mut windows = self.windows.write();
+        if windows.len() >= WINDOWS_MAX {
+            windows.retain(|_, window| Arc::strong_count(window) > 1);
+        }
+        windows
+            .entry(voters.clone())
+            .or_insert_with(|| Window::new(voters.clone(), self.metrics.clone()))
+            .clone()
+    }
+
+    /// Whether a batch would leave a partition with few bytes in flight.
+    pub(crate) fn stays_small(&self, shard: ShardId, bytes: usize) -> bool {
+        self.gate(shard).bytes.used() + bytes as u64 <= 4 * SMALL_BYTES as u64
     }
 
     /// Forgets a partition that left this node.
@@ -266,7 +316,7 @@ impl Admission {
 
     /// The bytes in flight.
     pub fn in_flight(&self) -> u64 {
-        self.node.used()
+        self.node.used() + self.small.used()
     }
 
     fn gate(&self, shard: ShardId) -> Arc<Gate> {

@@ -9,6 +9,10 @@ use flotilla_store::DiskUsage;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+/// Advice for the operator of a disk that hangs.
+pub(crate) const STALL_REMEDY: &str =
+    "check it with `iostat -x 1` and in the kernel's log, and replace it if it is failing";
+
 /// Which limit the disk has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 #[repr(u8)]
@@ -98,6 +102,11 @@ impl DiskConfig {
     /// Bytes that must be free for any append.
     pub(crate) fn hard(&self, total: u64) -> u64 {
         (total / 100 * u64::from(self.hard_free_percent)).max(self.hard_free_bytes.0)
+    }
+
+    /// The part of the hard limit that a follower does not use for the records that a commit or a trim needs.
+    pub(crate) fn reserve(&self, total: u64) -> u64 {
+        self.hard(total) / 4
     }
 
     /// Bytes that must be free for produce requests to resume.

@@ -1,7 +1,8 @@
 //! Measures the disk periodically, and notifies the shards when it is full.
 
 use super::Core;
-use super::disk::{DiskState, remedy};
+use super::disk::{DiskState, STALL_REMEDY, remedy};
+use flotilla_raft::Space;
 use std::sync::Arc;
 
 impl Core {
@@ -17,7 +18,9 @@ impl Core {
     /// Why this node's disk cannot be measured or read at present.
     pub fn disk_error(&self) -> Option<String> {
         let read_error = || Some(self.serving().ok()?.store.recent_read_error()?.to_string());
-        self.disk.error().or_else(read_error)
+        let is_stalled = self.serving().is_ok_and(|serving| serving.host.is_disk_stalled());
+        let stall = is_stalled.then(|| format!("a read or write of its disk hangs: {STALL_REMEDY}"));
+        self.disk.error().or_else(read_error).or(stall)
     }
 
     pub(crate) async fn check_disk(&self) {
@@ -32,7 +35,14 @@ impl Core {
         }
         let Ok(usage) = measured else { return };
         let (state, news) = self.disk.observe(usage);
-        serving.host.set_full(state == DiskState::Full);
+        serving.host.set_space(match state {
+            DiskState::Normal | DiskState::NearlyFull => Space::Available,
+            // The leaders have until the next measurement to commit the batches that are in flight.
+            DiskState::Full if !news && usage.free < self.config.disk.reserve(usage.total) => {
+                Space::Exhausted
+            }
+            DiskState::Full => Space::Full,
+        });
         if news {
             let (free, remedy) = (usage.free, remedy(self.config.disk.resume_free(usage.total), usage.total));
             match state {

@@ -63,6 +63,8 @@ declare_request! {
         timeout: Duration,
         /// The client's context, for a batch that the sender does not trace.
         traceparent: String,
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        tracestate: String,
     }
     wire: Wire::new("Produce", "Appended"),
     payload: body,
@@ -83,12 +85,15 @@ impl ForwardProduce {
             default_dedup_window: request.default_dedup_window,
             timeout: request.timeout,
             traceparent: carried.context().map(|context| context.to_string()).unwrap_or_default(),
+            tracestate: current()
+                .and_then(|call| Some(call.state.as_ref()?.as_str().to_owned()))
+                .unwrap_or_default(),
         }
     }
 }
 
 /// The memory of a request until its leader has responded.
-pub(super) type Reservation = (OwnedSemaphorePermit, Permit);
+pub(super) type Reservation = (Option<OwnedSemaphorePermit>, Permit);
 
 pub(super) fn forwarding_budget(config: &Config) -> usize {
     (config.produce_in_flight_bytes.get() / 2).min(u32::MAX as usize)
@@ -139,6 +144,11 @@ impl Gateway {
         timeout: Duration,
     ) -> Result<Reservation, produce::Error> {
         let limit = forwarding_budget(&self.core.config);
+        if self.forwarded_bytes.available_permits() < bytes
+            && let Some(permit) = self.core.admission.try_admit_small(bytes)
+        {
+            return Ok((None, permit));
+        }
         let share = Arc::clone(&self.forwarded_bytes).acquire_many_owned(bytes.min(limit) as u32);
         let Ok(Ok(share)) = tokio::time::timeout(timeout, share).await else {
             self.core.metrics.shed("node_bytes");
@@ -148,7 +158,7 @@ impl Gateway {
                 retry_after: self.core.config.overloaded_retry,
             }));
         };
-        Ok((share, self.core.admission.admit(bytes.min(limit), timeout).await?))
+        Ok((Some(share), self.core.admission.admit(bytes.min(limit), timeout).await?))
     }
 
     /// Follows leader changes for up to `retry_time`. Only a batch with a producer ID is retried after an unknown outcome.
@@ -222,7 +232,10 @@ impl Gateway {
             transactional_id: request.transactional_id,
             default_dedup_window: request.default_dedup_window,
             timeout: request.timeout,
-            trace: Some(self.writer.start_trace(carried, None)),
+            trace: Some(
+                self.writer
+                    .start_trace(carried, flotilla_types::trace::TraceState::read(&request.tracestate)),
+            ),
         };
         self.append_authorized(request).await
     }

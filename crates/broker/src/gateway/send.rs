@@ -43,7 +43,8 @@ impl Gateway {
     ) -> Result<Vec<Sent>, Error> {
         let (core, topic) = (&self.core, self.find_topic(name).await?);
         let trace = context.trace.as_ref().map(|call| call.context());
-        let mut plan = Plan::new(self, &topic, records, &context.trace_headers())?;
+        let [headers, _] = context.trace_headers(records.len(), core.config.store_baggage);
+        let mut plan = Plan::new(self, &topic, records, &headers)?;
         core.require_quota(context, Used::Produced, THROTTLE_MAX).await.map_err(Error::remote)?;
         core.charge(context, Used::Produced, plan.bytes() as u64);
         let now = core.clock.monotonic();
@@ -114,6 +115,7 @@ impl Gateway {
                     begun.place,
                     (started, core.clock.monotonic()),
                 )
+                .with("messaging.operation.name", "send")
                 .with("messaging.destination.name", name.to_string());
             core.tracer.record(match result.as_ref().map_err(Error::describe) {
                 Ok(sent) => span

@@ -36,7 +36,12 @@ pub(super) fn check_links(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
             "round trips to node {node} are delayed by {delay} ms: check it for packet loss and overload"
         ))
     });
-    let lines: Vec<String> = broken.chain(slow).collect();
+    let (timeouts, has_drifted) = super::settings::differences(reports, &["raft."]);
+    let timeouts = timeouts
+        .iter()
+        .filter(|_| has_drifted)
+        .map(|line| format!("{line}, so reads may be stale; use one value"));
+    let lines: Vec<String> = broken.chain(slow).chain(timeouts).collect();
     if lines.is_empty() {
         return check(LINKS, Status::Healthy, "no node reports a broken link to a running node".to_owned());
     }

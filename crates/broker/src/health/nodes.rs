@@ -63,6 +63,7 @@ pub(super) const fn remedy(fault: Fault) -> &'static str {
             "small frames still arrive, so check the MTU along the path and for packet loss"
         }
         Fault::RequestsStalled => "check its CPU and memory, and restart it if it does not recover",
+        Fault::DiskStalled => crate::core::disk::STALL_REMEDY,
     }
 }
 

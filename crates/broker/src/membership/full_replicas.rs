@@ -1,6 +1,6 @@
 //! Lets a follower with a full disk reach a trim.
 //!
-//! The follower rejects records, and so never receives a trim that follows them in the log. It therefore reports its replicas
+//! The follower is sent no records, and so never receives a trim that follows them in the log. It therefore reports its replicas
 //! to their leaders. Where the trim frees more than the missing records take, both nodes exempt the shard from the hard limit.
 
 use super::MembershipManager;
@@ -14,8 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Exempt shards leave this part of the hard limit free.
-const RESERVE_DIVISOR: u64 = 4;
 /// Small commits are written to the write-ahead log and to a blob file.
 const WRITES_PER_BYTE: u64 = 2;
 
@@ -63,7 +61,7 @@ impl MembershipManager {
             }
         }
         let usage = self.core.disk.usage();
-        let spare = usage.free.saturating_sub(self.core.config.disk.hard(usage.total) / RESERVE_DIVISOR);
+        let spare = usage.free.saturating_sub(self.core.config.disk.reserve(usage.total));
         let bytes = spare / WRITES_PER_BYTE / by_leader.len().max(1) as u64;
         let requests = by_leader
             .into_iter()

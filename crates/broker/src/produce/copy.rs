@@ -1,6 +1,6 @@
 //! Appends the cluster's copies of stored records: dead letters and their replays.
 //!
-//! A copy is admitted and proposed like any batch. It is exempt from the rules about content and from backpressure by groups,
+//! A copy completes accepted work, so it does not wait behind producers for the disks. It is also exempt from the rules about content and from backpressure by groups,
 //! because a record is often a dead letter for breaking such a rule, and no producer could correct it: the size limits, the
 //! encoding, the schema, the timestamp rules, `max_backlog` and `min.insync.replicas`.
 
@@ -24,7 +24,7 @@ impl Writer {
         let (begun, permit) = (now(), self.admission.admit(bytes, timeout).await?);
         let routes = self.routes();
         let located = self.locate(&routes, &request.topic, request.partition, request.topic_id)?;
-        self.check_writable(located.topic, &located.leadership.voters)?;
+        self.check_writable(located.topic, &located.shard)?;
         let (shard, term) = (located.shard, located.leadership.term);
         let held = (permit, self.admission.enter(shard.id(), bytes, timeout, now).await?);
         let append = Append {

@@ -120,7 +120,7 @@ pub enum Error {
         /// Bytes that must be free.
         limit: u64,
     },
-    /// Too many followers reject records.
+    /// Too many followers have no space for records.
     #[error("the partition has no majority with free disk space; the disk of node {node} is full")]
     ReplicasFull {
         /// One of these followers.

@@ -203,6 +203,17 @@ impl InFlight {
         }
     }
 
+    /// Returns the batch's permits. The caller may poll long after the commit, so the time is that of the journey.
+    fn release(&mut self, is_committed: bool) {
+        if let Some((_, of_partition)) = self.held.take().filter(|_| is_committed)
+            && let Some(ticket) = &of_partition.ticket
+            && let Some(applied) = self.journey.passed(Stage::Applied)
+        {
+            let base_time = |voters: &_| self.writer.serving().ok()?.host.base_commit_time(voters);
+            ticket.record_commit((self.proposed, applied), base_time);
+        }
+    }
+
     /// What consensus and the log writer took for it.
     fn note_stages(&self) {
         let Self { writer, journey, .. } = self;
@@ -259,7 +270,7 @@ impl Future for InFlight {
         let proposal = this.proposal.as_mut().expect("not polled after it was ready");
         let answer = if let Poll::Ready(outcome) = Pin::new(proposal).poll(context) {
             this.proposal = None;
-            this.held = None;
+            this.release(outcome.is_ok());
             this.answer(outcome)
         } else {
             let error = ready!(this.poll_failure(context));

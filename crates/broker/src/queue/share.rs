@@ -106,10 +106,10 @@ impl ShareGroups {
     ) -> Result<(), Error> {
         let queues = &self.queues;
         let known = queues.topics_of(&queues.queue_record(group));
-        // A principal must not make an existing group hold back a topic that it cannot read.
+        // A principal must not make a group hold back a topic that it cannot read.
         let may_add =
             |topic: &TopicName| queues.may(context, Permission::Read, &Resource::topic(topic.as_str()));
-        topics.retain(|topic| known.is_empty() || (!known.contains(topic) && may_add(topic)));
+        topics.retain(|topic| !known.contains(topic) && may_add(topic));
         if topics.is_empty() {
             return Ok(());
         }
@@ -120,12 +120,6 @@ impl ShareGroups {
         let creating = if has_records { None } else { Some(self.creation.lock().await) };
         let (stored, record) = (configs::stored(queues, group).await?, queues.current_record(group).await?);
         let mut initial = configs::apply(configs::defaults(queues), &stored)?;
-        if record.topics.is_empty() && initial.policy.dead_letter_topic.is_some() {
-            queues.permit(
-                context,
-                topics.iter().map(|topic| (Permission::Read, Resource::topic(topic.as_str()))),
-            )?;
-        }
         let is_native = !record.topics.is_empty() && !configs::is_from_kafka(&record.definition.settings);
         let start_after =
             since.map(|since| configs::start_after(&stored, since, is_native)).transpose()?.flatten();

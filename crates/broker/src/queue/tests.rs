@@ -13,6 +13,7 @@ mod dead_letters;
 mod deep;
 mod deposed;
 mod depth;
+mod disks;
 mod filters;
 mod gaps;
 mod input;

@@ -73,7 +73,7 @@ pub struct SourceLabel {
 /// The label of the limits that shed or throttle requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct BoundLabel {
-    /// Which limit shed the request: `node_bytes`, `shard_bytes`, `shard_batches`, `shard_age`, `pool`. Or what a quota
+    /// Which limit shed the request: `node_bytes`, `shard_bytes`, `shard_batches`, `shard_age`, `commit_time`, `pool`. Or what a quota
     /// limits: `produce_bytes`, `fetch_bytes`, `requests`.
     pub bound: &'static str,
 }
@@ -187,6 +187,8 @@ flotilla_types::metrics! {
         register_with_unit("flotilla_produce_in_flight", "Produce bytes in flight, from arrival to outcome", Unit::Bytes);
     produce_in_flight_batches: Gauge =
         register("flotilla_produce_in_flight_batches", "Proposed batches in flight");
+    produce_waiting_batches: Gauge =
+        register("flotilla_produce_waiting_batches", "Batches that wait because their replicas are behind with earlier ones");
     produce_abandoned: Counter =
         register("flotilla_produce_abandoned", "Proposed batches whose caller stopped waiting");
     shed: Family<BoundLabel, Counter> = register("flotilla_shed", "Requests rejected with `OVERLOADED`, by limit");
@@ -417,7 +419,7 @@ impl Metrics {
     /// Registers all metrics with their help texts.
     pub fn register(&self, registry: &mut Registry) {
         // A counter must be exported as 0 first, or its first increase has no rate.
-        for bound in ["node_bytes", "shard_bytes", "shard_batches", "shard_age", "pool"] {
+        for bound in ["node_bytes", "shard_bytes", "shard_batches", "shard_age", "commit_time", "pool"] {
             drop(self.shed.get_or_create(&BoundLabel { bound }));
         }
         for used in Used::ALL {

@@ -5,8 +5,9 @@ use crate::warnings::{briefly, warn, warn_all};
 use flotilla_client::Admin;
 use flotilla_client::admin::TokenInfo;
 use flotilla_input::access::{KnownToken, principals, remaining, resources};
-use flotilla_types::access::Acl;
+use flotilla_types::access::{Acl, Effect};
 use flotilla_types::{ResourceClass, ResourcePattern, dead_letter};
+use std::collections::BTreeSet;
 
 pub(crate) fn reject_token(principal: &str) -> Result<(), Failed> {
     principals::reject_token(principal).map_err(Failed::Usage)
@@ -48,16 +49,21 @@ pub(crate) async fn before_change<T>(
 
 /// Warns if the principal of an ACL, a quota or a filter is unlikely to match a client.
 pub(crate) async fn principal(admin: &Admin, name: &str) {
+    all_principals(admin, BTreeSet::from([name])).await;
+}
+
+async fn all_principals(admin: &Admin, names: BTreeSet<&str>) {
     briefly("a misspelled principal", async {
         let (tokens, rules, quotas) =
             tokio::try_join!(admin.tokens(None), admin.access_rules(None), admin.quotas())?;
         let others = rules.iter().map(|rule| rule.principal.as_str());
-        let others: Vec<&str> = others.chain(quotas.iter().map(|(name, _)| name.as_str())).collect();
+        let others: BTreeSet<&str> = others.chain(quotas.iter().map(|(name, _)| name.as_str())).collect();
+        let others: Vec<&str> = others.into_iter().collect();
         let tokens: Vec<KnownToken> = tokens.iter().map(known).collect();
         // Older nodes do not have this call.
         let passwords = admin.passwords(None).await.unwrap_or_default();
         let users: Vec<&str> = passwords.iter().map(|password| password.principal.as_str()).collect();
-        warn_all(principals::unmatched(name, &tokens, &users, &others));
+        warn_all(names.iter().filter_map(|name| principals::unmatched(name, &tokens, &users, &others)));
         Ok(())
     })
     .await;
@@ -73,11 +79,27 @@ pub(crate) async fn token_principal(admin: &Admin, name: &str) {
     .await;
 }
 
-/// Warns if a new ACL is unlikely to match a request.
-pub(super) async fn resource(admin: &Admin, rule: &Acl) {
-    warn_all(resources::inapplicable(rule));
+/// Warns if new ACLs are unlikely to have the intended effect.
+pub(super) async fn added(admin: &Admin, acls: &[Acl]) {
+    all_principals(admin, acls.iter().map(|acl| acl.principal.as_str()).collect()).await;
+    warn_all(acls.iter().flat_map(resources::inapplicable));
+    for class in
+        [ResourceClass::Topic, ResourceClass::Group, ResourceClass::Subject, ResourceClass::TransactionalId]
+    {
+        let patterns = acls.iter().map(|acl| &acl.resource).filter(|pattern| pattern.class() == class);
+        let patterns: BTreeSet<&ResourcePattern> = patterns.collect();
+        if !patterns.is_empty() {
+            unmatched_resources(admin, class, patterns).await;
+        }
+    }
+    if acls.iter().any(|acl| acl.effect == Effect::Deny) {
+        anonymous_access(admin).await;
+    }
+}
+
+async fn unmatched_resources(admin: &Admin, class: ResourceClass, patterns: BTreeSet<&ResourcePattern>) {
     briefly("a misspelled resource", async {
-        let existing: Vec<String> = match rule.resource.class() {
+        let existing: Vec<String> = match class {
             ResourceClass::Topic => admin.topics().await?.into_iter().map(|topic| topic.topic).collect(),
             ResourceClass::Group => admin.groups("").await?.into_iter().map(|group| group.group_id).collect(),
             ResourceClass::Subject => {
@@ -85,7 +107,7 @@ pub(super) async fn resource(admin: &Admin, rule: &Acl) {
             }
             ResourceClass::Cluster | ResourceClass::TransactionalId => Vec::new(),
         };
-        warn_all(resources::unmatched(&rule.resource, &existing));
+        warn_all(patterns.iter().filter_map(|pattern| resources::unmatched(pattern, &existing)));
         Ok(())
     })
     .await;

@@ -40,7 +40,7 @@ fn parse(input: impl Read) -> Result<Vec<Acl>, String> {
     if bytes.len() > FILE_MAX_BYTES {
         return Err(format!("is larger than the limit of {FILE_MAX_BYTES} bytes"));
     }
-    let items: Vec<Item> = serde_json::from_slice(&bytes)
+    let items: Vec<Item> = serde_json::from_str(&flotilla_types::text::decode(&bytes)?)
         .map_err(|error| format!("is not the output of `flotilla access list -o json`: {error}"))?;
     let mut acls = Vec::new();
     for Item { principal, resource, operations, denied } in items {
@@ -60,4 +60,19 @@ fn parse(input: impl Read) -> Result<Vec<Acl>, String> {
         }
     }
     Ok(acls)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_read_as_editors_save_it() {
+        let text =
+            "[\n{\"principal\": \"billing\", \"resource\": \"topic:orders\", \"denied\": [\"read\"]}\n]\n";
+        let expected = parse(text.as_bytes()).unwrap();
+        for (variant, bytes) in crate::saved_files::saved_variants(text) {
+            assert_eq!(parse(&bytes[..]).as_ref(), Ok(&expected), "{variant}");
+        }
+    }
 }

@@ -7,13 +7,16 @@
 //! the receiver throttles the sender for its own disk. A node that has recently sent a frame of 8 MiB or more may be silent
 //! three times as long, and stall a third longer.
 
+mod vitals;
+
 use crate::config::Config;
 use crate::status::Fault;
 use crate::transport::{PeerState, data_connection};
-use crate::wire::liveness::{LARGE_PROBE_BYTES, Report, Requests};
+use crate::wire::liveness::{Condition, DiskReport, LARGE_PROBE_BYTES, Report};
 use flotilla_types::{Monotonic, Mutant, NodeId, ShardId, planted};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use vitals::{Conditions, Vitals};
 
 /// The delay of a link is averaged over about this many intervals.
 const DELAY_INTERVALS: u32 = 32;
@@ -37,10 +40,7 @@ pub(crate) struct Detector {
     ticked_at: Monotonic,
     /// How late recent intervals were. Peers that share the cause get more time.
     lateness: Duration,
-    /// The time since the request threads last ran, if they are watched.
-    request_lag: Option<Duration>,
-    /// Follows `request_lag` up at once, and down slowly.
-    recent_request_lag: Duration,
+    vitals: Vitals,
     /// How much longer this node reports that it sends huge frames.
     huge_frames_for: Duration,
 }
@@ -125,8 +125,8 @@ impl Peer {
         }
     }
 
-    fn requests(&self) -> Requests {
-        self.report.as_ref().map_or(Requests::Running, |report| report.requests)
+    fn conditions(&self) -> Conditions {
+        self.report.as_ref().map(Conditions::of).unwrap_or_default()
     }
 
     fn is_reachable(&self) -> bool {
@@ -148,8 +148,7 @@ impl Detector {
             peers: BTreeMap::new(),
             ticked_at: now,
             lateness: Duration::ZERO,
-            request_lag: None,
-            recent_request_lag: Duration::ZERO,
+            vitals: Vitals::default(),
             huge_frames_for: Duration::ZERO,
         }
     }
@@ -198,35 +197,46 @@ impl Detector {
             .is_some_and(|report| report.wants_large_probes)
     }
 
-    /// Whether the peer works, and its request threads have not been slow recently.
-    pub fn is_responsive(&self, peer: NodeId) -> bool {
-        self.peers.get(&peer).is_some_and(|peer| peer.is_reachable() && peer.requests() == Requests::Running)
+    /// Whether the peer can take over the leaders of this node, which has a fault.
+    pub fn is_better_off(&self, peer: NodeId) -> bool {
+        let peer = self.peers.get(&peer).filter(|peer| peer.is_reachable());
+        peer.zip(self.own.fault).is_some_and(|(peer, fault)| peer.conditions().relieves(fault))
     }
 
     /// Records that the request threads have run, or are no longer watched.
     pub fn watch_requests(&mut self, is_watched: bool) {
-        self.request_lag = is_watched.then_some(Duration::ZERO);
+        self.vitals.watch_requests(is_watched);
     }
 
-    fn requests(&self) -> Requests {
-        if self.request_lag > Some(self.config.stall_timeout()) {
-            Requests::Stalled
-        } else if self.recent_request_lag > self.config.liveness_timeout() {
-            Requests::Slow
-        } else {
-            Requests::Running
-        }
+    /// Call it before each [`Detector::tick`].
+    pub fn record_disk(&mut self, oldest_operation: Option<u64>) {
+        self.vitals.record_disk(oldest_operation, &self.config);
     }
 
-    pub fn report(&self, to: NodeId, data_connections: u8) -> Report {
-        let peer = self.peers.get(&to);
+    pub fn disk_condition(&self) -> Condition {
+        self.vitals.conditions(&self.config).disk
+    }
+
+    /// The latency of a reachable peer's smallest syncs, and the recent round trip to it.
+    pub fn base_latencies(&self, peer: NodeId) -> Option<(Duration, Duration)> {
+        let peer = self.peers.get(&peer).filter(|peer| peer.is_reachable())?;
+        let fastest = Some(peer.round_trip_min).filter(|time| *time != Duration::MAX);
+        Some((peer.report.as_ref()?.disk?.base_latency, fastest.unwrap_or_default() + peer.delay))
+    }
+
+    /// Without a report on the disk, a slow disk is reported as slow request threads, so that the node is given no leaders.
+    pub fn report(&self, to: NodeId, data_connections: u8, disk: Option<DiskReport>) -> Report {
+        let (peer, own) = (self.peers.get(&to), self.vitals.conditions(&self.config));
+        let hides_disk =
+            disk.is_none() && own.disk != Condition::Running && own.requests == Condition::Running;
         let faulty = self.peers.iter().filter(|(_, peer)| peer.is_member && !peer.is_reachable());
         Report {
             data_connections,
             observed: peer.and_then(|peer| peer.observed(&self.config)),
             wants_large_probes: peer
                 .is_some_and(|peer| peer.data_idle.iter().any(|idle| *idle >= doubt_after(&self.config))),
-            requests: self.requests(),
+            requests: if hides_disk { Condition::Slow } else { own.requests },
+            disk,
             sends_huge_frames: !self.huge_frames_for.is_zero(),
             faults: faulty.filter_map(|(id, peer)| Some((*id, peer.verdict.fault?))).collect(),
         }
@@ -296,9 +306,7 @@ impl Detector {
         let (interval, timeout) = (self.config.liveness(), self.config.liveness_timeout());
         let late = now.since(std::mem::replace(&mut self.ticked_at, now)).saturating_sub(interval);
         self.lateness = (self.lateness * 7 / 8).max(late.min(timeout));
-        self.request_lag = self.request_lag.map(|lag| lag + interval);
-        let lag = self.request_lag.unwrap_or_default().min(2 * self.config.stall_timeout());
-        self.recent_request_lag = self.recent_request_lag.saturating_sub(interval).max(lag);
+        self.vitals.tick(&self.config);
         self.huge_frames_for = self.huge_frames_for.saturating_sub(interval);
         for id in members.iter().filter(|id| **id != self.node) {
             self.peers.entry(*id).or_insert_with(|| Peer::new(now));
@@ -327,10 +335,12 @@ impl Detector {
 
     fn judge(&mut self, now: Monotonic) -> Vec<Change> {
         // If all nodes are slow, none would be a better leader.
-        let own = self.requests();
-        let any_runs = own == Requests::Running || self.peers.keys().any(|peer| self.is_responsive(*peer));
-        let stalled =
-            |requests| (any_runs && requests == Requests::Stalled).then_some(Fault::RequestsStalled);
+        let own = self.vitals.conditions(&self.config);
+        let peers = self.peers.values().filter(|peer| peer.is_reachable()).map(Peer::conditions);
+        let nodes: Vec<Conditions> = peers.chain([own]).collect();
+        let stalled = |conditions: Conditions| {
+            conditions.stalls().find(|fault| nodes.iter().any(|other| other.relieves(*fault)))
+        };
         let mut changes = Vec::new();
         changes.extend(self.own.set(self.node, stalled(own), now));
         for (id, peer) in &mut self.peers {
@@ -338,7 +348,7 @@ impl Detector {
             if link_fault.is_none() {
                 peer.worked_at = peer.heard_at;
             }
-            let fault = link_fault.or(stalled(peer.requests()));
+            let fault = link_fault.or(stalled(peer.conditions()));
             changes.extend(peer.verdict.set(*id, fault, now));
         }
         changes

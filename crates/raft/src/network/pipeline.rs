@@ -129,8 +129,11 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         let frame = wire::append(self.peer.shard, self.lane, self.name, &request);
         if self.peer.shard.is_partition()
             && !frame.payloads.is_empty()
-            && self.peer.links.is_full(self.to.node)
-            && !self.peer.links.is_exempt(self.to.node, self.peer.shard)
+            && self.peer.links.withholds_records(
+                self.to.node,
+                self.peer.shard,
+                &self.peer.acknowledgements.required,
+            )
         {
             return Err(failed(CallError::Refused(Refusal::Full)));
         }
@@ -220,7 +223,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             links.spans.replicated(*shard, self.to.node, listed, not_taken(&answer));
         }
         if answer == Err(CallError::Refused(Refusal::Full)) {
-            links.note_full(self.to.node);
+            links.spaces.lock().record_refusal(self.to.node, links.now());
         }
         if planted(Mutant::AckBeforeQuorum) && answer.is_err() {
             return Ok(Ok(sent.end));

@@ -46,9 +46,9 @@ pub(crate) struct Extension {
     pub promise: Promise,
 }
 
-/// The state of a node's request threads.
+/// The state of a node's request threads, or of its disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Requests {
+pub(crate) enum Condition {
     #[default]
     Running = 0,
     /// The node keeps its leaders, but takes none from a stalled node.
@@ -66,9 +66,20 @@ pub(crate) struct Report {
     pub wants_large_probes: bool,
     /// The sender has recently sent a frame that can occupy a connection or a thread for seconds.
     pub sends_huge_frames: bool,
-    pub requests: Requests,
+    pub requests: Condition,
     /// The sender's faulty links.
     pub faults: BTreeMap<NodeId, Fault>,
+    /// From feature level 17. It is encoded at the end of the frame.
+    pub disk: Option<DiskReport>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DiskReport {
+    pub condition: Condition,
+    /// See [`crate::space`].
+    pub is_full: bool,
+    /// See [`flotilla_store::DiskLoad::base_latency`].
+    pub base_latency: Duration,
 }
 
 /// See [`crate::liveness::support`].
@@ -129,6 +140,11 @@ pub(crate) fn encode(liveness: &Liveness) -> Frame {
     if let Some(Extension { report, promise }) = &liveness.extension {
         put_report(&mut out, report);
         put_promise(&mut out, promise);
+        if let Some(disk) = report.disk {
+            out.put_u8(disk.condition as u8);
+            out.put_flag(disk.is_full);
+            out.put_u64_le(disk.base_latency.as_micros() as u64);
+        }
     }
     frame(FrameKind::Liveness, ShardId(0), with_crc(out))
 }
@@ -142,13 +158,30 @@ pub(crate) fn decode(frame: &Frame) -> Result<Liveness, Malformed> {
         to_version: header.u64()?,
         led: (0..header.count(13)?).map(|_| claim(&mut header)).collect::<Result<_, _>>()?,
         suspends_timers: header.end().is_err() && header.u8()? > 1,
-        extension: if header.end().is_ok() {
-            None
-        } else {
-            Some(Extension { report: report(&mut header)?, promise: promise(&mut header)? })
-        },
+        extension: if header.end().is_ok() { None } else { Some(extension(&mut header)?) },
     };
     header.end().map(|()| liveness)
+}
+
+fn extension(header: &mut Reader) -> Result<Extension, Malformed> {
+    let (mut report, promise) = (report(header)?, promise(header)?);
+    if header.end().is_err() {
+        report.disk = Some(DiskReport {
+            condition: condition(header)?,
+            is_full: header.flag()?,
+            base_latency: Duration::from_micros(header.u64()?),
+        });
+    }
+    Ok(Extension { report, promise })
+}
+
+fn condition(header: &mut Reader) -> Result<Condition, Malformed> {
+    match header.u8()? {
+        0 => Ok(Condition::Running),
+        1 => Ok(Condition::Slow),
+        2 => Ok(Condition::Stalled),
+        _ => Err(Malformed("unknown state of the request threads or the disk")),
+    }
 }
 
 fn claim(header: &mut Reader) -> Result<LeaderClaim, Malformed> {
@@ -181,15 +214,11 @@ fn report(header: &mut Reader) -> Result<Report, Malformed> {
         observed: Some(header.u8()?).filter(|number| *number > 0).map(fault).transpose()?,
         wants_large_probes: header.flag()?,
         sends_huge_frames: header.flag()?,
-        requests: match header.u8()? {
-            0 => Requests::Running,
-            1 => Requests::Slow,
-            2 => Requests::Stalled,
-            _ => return Err(Malformed("unknown state of the request threads")),
-        },
+        requests: condition(header)?,
         faults: (0..header.count(5)?)
             .map(|_| Ok((NodeId(header.u32()?), fault(header.u8()?)?)))
             .collect::<Result<_, Malformed>>()?,
+        disk: None,
     })
 }
 

@@ -1,7 +1,9 @@
 //! Every header decodes to what was encoded, and no damaged header is taken for another one or panics: shown
 //! by changing every bit and cutting at every byte.
 
-use super::liveness::{Echo, Extension, LeaderClaim, Liveness, Notice, Promise, Report, Requests};
+use super::liveness::{
+    Condition, DiskReport, Echo, Extension, LeaderClaim, Liveness, Notice, Promise, Report,
+};
 use super::*;
 use crate::status::Fault;
 use flotilla_machine::Append;
@@ -74,7 +76,8 @@ fn extension() -> Extension {
         observed: Some(Fault::Silent),
         wants_large_probes: true,
         sends_huge_frames: false,
-        requests: Requests::Slow,
+        requests: Condition::Slow,
+        disk: None,
         faults: [(flotilla_types::NodeId(3), Fault::DataStalled)].into(),
     };
     let promise = Promise {
@@ -246,4 +249,18 @@ fn a_liveness_frame_grows_only_with_the_feature_level() {
         let frame = liveness::encode(&sent);
         assert_eq!((frame.header.len(), liveness::decode(&frame).unwrap()), (bytes, sent));
     }
+}
+
+/// Nodes below feature level 17 reject a longer frame, so the state of the disk only follows the rest.
+#[test]
+fn the_state_of_the_disk_extends_a_liveness_frame() {
+    let old = Liveness { suspends_timers: true, extension: Some(extension()), ..Liveness::default() };
+    let mut new = old.clone();
+    new.extension.as_mut().unwrap().report.disk = Some(DiskReport {
+        condition: Condition::Stalled,
+        is_full: true,
+        base_latency: Duration::from_millis(7),
+    });
+    assert_eq!(liveness::decode(&liveness::encode(&new)).unwrap(), new);
+    assert_eq!(liveness::encode(&new).header.len(), liveness::encode(&old).header.len() + 10);
 }

@@ -276,6 +276,7 @@ impl Config {
         let sizes = [
             ("limits.message_bytes", limits.message_bytes, 64 << 10, 64 << 20),
             ("limits.header_list_bytes", limits.header_list_bytes, 4 << 10, 1 << 20),
+            ("limits.request_bytes", limits.request_bytes, 32 << 20, 8 << 30),
             ("limits.kafka_buffer_bytes", limits.kafka_buffer_bytes, 32 << 20, 4 << 30),
             ("limits.web_buffer_bytes", limits.web_buffer_bytes, 64 << 20, 2 << 30),
             ("peer.packet_bytes", peer.packet_bytes, 64 << 10, 16 << 20),

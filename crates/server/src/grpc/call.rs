@@ -54,7 +54,7 @@ impl Calls {
         let left = timeout(request.metadata()).unwrap_or(self.default_deadline + wait);
         let deadline = Some(self.clock.monotonic().plus(left));
         let carried = spans::carried(&self.tracer, request.metadata());
-        let trace = spans::begin(&self.tracer, carried);
+        let trace = spans::begin(&self.tracer, carried, request.metadata());
         let caller = request.extensions().get::<Caller>().cloned();
         let Caller { principal, token } = caller.unwrap_or_else(|| Principal::Anonymous.into());
         let forwarding =

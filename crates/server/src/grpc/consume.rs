@@ -6,6 +6,7 @@
 
 mod subscription;
 
+use crate::grpc::requests::Messages;
 use crate::grpc::{Api, STOPPING, filter};
 use crate::shutdown::Phase;
 use flotilla_broker::Context;
@@ -19,13 +20,13 @@ use futures::stream::BoxStream;
 use std::sync::Arc;
 use subscription::{KEEPALIVE_INTERVAL, Step, Subscription};
 use tokio::task::JoinSet;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Serves a client until it cancels the call, or has half-closed and can receive no more records.
 pub(super) fn serve(
     api: Api,
     context: Context,
-    requests: Streaming<v1::ConsumeRequest>,
+    requests: Messages<v1::ConsumeRequest>,
 ) -> BoxStream<'static, Result<v1::ConsumeResponse, Status>> {
     // Fetches do not wait on a draining node or after their deadline, so the loop must see neither.
     let closing = api.stream_end(&context, Phase::Draining);
@@ -45,7 +46,7 @@ pub(super) fn serve(
 struct Stream {
     api: Api,
     context: Context,
-    requests: Streaming<v1::ConsumeRequest>,
+    requests: Messages<v1::ConsumeRequest>,
     closing: crate::grpc::StreamEnd,
     has_half_closed: bool,
     /// The current step. It has its own task, because it may hold a slot of the read pool, and the stream is not polled

@@ -3,6 +3,7 @@
 use super::transport::frames;
 use crate::grpc::call::Changes;
 use crate::grpc::fetch_wire::{fetch_from_wire, fetched_to_wire, isolation};
+use crate::grpc::requests::Messages;
 use crate::grpc::{Api, consume, fetch_frames, filter, produce};
 use flotilla_broker::{Fetched, fetch, offsets};
 use flotilla_proto::convert::{self, Invalid, errors};
@@ -21,7 +22,7 @@ impl Log for Api {
         request: Request<Streaming<v1::ProduceRequest>>,
     ) -> Result<Response<Self::ProduceStream>, Status> {
         let context = self.calls.stream_context(&request);
-        Ok(Response::new(produce::serve(self.clone(), context, request.into_inner())))
+        Ok(Response::new(produce::serve(self.clone(), context, Messages::of(&request))))
     }
 
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<v1::FetchResponse>, Status> {
@@ -55,7 +56,7 @@ impl Log for Api {
         let context = self.calls.stream_context(&request);
         Ok(frames::streaming(
             self.broker.read_memory(),
-            consume::serve(self.clone(), context, request.into_inner()),
+            consume::serve(self.clone(), context, Messages::of(&request)),
         ))
     }
 

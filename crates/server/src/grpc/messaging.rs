@@ -1,5 +1,6 @@
 //! `flotilla.v1.Messaging`: plain records through any node.
 
+use super::requests::Messages;
 use super::transport::frames;
 use crate::grpc::call::Changes;
 use crate::grpc::groups::wire::{group_id, named};
@@ -26,7 +27,7 @@ impl Messaging for Api {
         let context = flotilla_broker::Context { propagated, ..context };
         let work = async {
             let sent = self.broker.send_records(&context, &topic, &records).await?;
-            let warnings = self.broker.send_warnings(&topic, &records).await;
+            let warnings = self.broker.send_warnings(&context, &topic, &records).await;
             Ok::<_, flotilla_broker::admin::Error>(v1::SendResponse {
                 results: sent.into_iter().map(sent_to_wire).collect(),
                 warnings,
@@ -54,7 +55,7 @@ impl Messaging for Api {
     ) -> Result<Response<Self::SubscribeStream>, Status> {
         const CALL: &str = "Subscribe";
         let (api, context, mut requests) =
-            (self.clone(), self.calls.stream_context(&request), request.into_inner());
+            (self.clone(), self.calls.stream_context(&request), Messages::of(&request));
         // Some clients send the first message only after they have received the response's headers.
         let open = async move {
             let first = tokio::select! {
@@ -62,15 +63,9 @@ impl Messaging for Api {
                 first = requests.message() => first?,
             };
             let subscribe = api.calls.checked(CALL, &context, subscribe_from_wire(first))?;
-            // A stream that breaks ends like one that is closed.
-            let acks =
-                requests.take_while(|message| std::future::ready(message.is_ok())).filter_map(|message| {
-                    std::future::ready(
-                        message
-                            .ok()
-                            .map(|message| acks_from_wire(message).map_err(|invalid| invalid.describe())),
-                    )
-                });
+            let acks = requests
+                .until_error()
+                .map(|message| acks_from_wire(message).map_err(|invalid| invalid.describe()));
             let updates = api.calls.checked(
                 CALL,
                 &context,

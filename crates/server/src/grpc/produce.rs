@@ -10,6 +10,7 @@
 mod answers;
 
 use crate::grpc::on_wake::OnWake;
+use crate::grpc::requests::Messages;
 use crate::grpc::{Api, StreamEnd, TOKEN_ENDED, count, transactions};
 use crate::shutdown::Phase;
 use answers::{Answers, Key};
@@ -27,7 +28,7 @@ use futures::{FutureExt, StreamExt};
 use std::pin::Pin;
 use std::task::{self, Poll, ready};
 use std::time::Duration;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// What the reader hands over: a batch that has its place, or one that was refused at once.
 struct Taken {
@@ -57,7 +58,7 @@ impl Answer {
 pub(super) fn serve(
     api: Api,
     context: Context,
-    requests: Streaming<v1::ProduceRequest>,
+    requests: Messages<v1::ProduceRequest>,
 ) -> BoxStream<'static, Result<v1::ProduceResponse, Status>> {
     let bound = api.limits.produce_in_flight_stream as usize;
     let closing = api.stream_end(&context, Phase::Closing);
@@ -198,7 +199,7 @@ impl Future for Taken {
 struct Reader {
     api: Api,
     context: Context,
-    requests: Streaming<v1::ProduceRequest>,
+    requests: Messages<v1::ProduceRequest>,
 }
 
 impl Reader {
@@ -210,8 +211,8 @@ impl Reader {
             if !reader.api.broker.ready_to_produce(&reader.context).await {
                 return Some((Err(Status::unavailable(TOKEN_ENDED)), reader));
             }
-            let taken = match reader.requests.message().await {
-                Ok(Some(request)) => {
+            let taken = match reader.requests.reserved().await {
+                Ok(Some((request, _memory))) => {
                     // Other tasks get their turn, however much a client has sent.
                     tokio::task::coop::consume_budget().await;
                     Ok(take(&reader.api, &reader.context, request).await)

@@ -8,6 +8,7 @@ pub(super) mod wire;
 
 use super::transport::frames;
 use crate::grpc::call::Changes;
+use crate::grpc::requests::Messages;
 use crate::grpc::{Api, size};
 use crate::shutdown::Phase;
 use flotilla_broker::queue::{Error, LetterPage, LetterRun, Outcome, Settlement, check_settlement_count};
@@ -38,7 +39,7 @@ impl Queue for Api {
         let context = self.calls.stream_context(&request);
         Ok(frames::streaming(
             self.broker.read_memory(),
-            receive::serve(self.clone(), context, request.into_inner()),
+            receive::serve(self.clone(), context, Messages::of(&request)),
         ))
     }
 

@@ -23,9 +23,13 @@ pub(super) fn carried(tracer: &Tracer, metadata: &MetadataMap) -> Option<TraceCo
 }
 
 /// Its caller decides; chance is for batches.
-pub(super) fn begin(tracer: &Tracer, carried: Option<TraceContext>) -> Option<Arc<Traced>> {
+pub(super) fn begin(
+    tracer: &Tracer,
+    carried: Option<TraceContext>,
+    metadata: &MetadataMap,
+) -> Option<Arc<Traced>> {
     let begun = tracer.begin(Some(carried?), 0.0)?;
-    Some(Traced::new(begun))
+    Some(Traced::with_state(begun, flotilla_otlp::propagation::trace_state(metadata.as_ref())))
 }
 
 /// Calls that wait on purpose, so that how long they took says nothing.
@@ -73,6 +77,7 @@ pub(super) fn tell(
         .with("messaging.flotilla.origin", traced.begun.origin.name())
         .linked(link);
     span.attributes.extend(traced.take_notes());
+    span.state.clone_from(&traced.state);
     tracer.record(match failure {
         None => span.with("rpc.grpc.status_code", 0u32),
         Some(failure) => {

@@ -8,10 +8,10 @@ mod coalescing;
 pub(crate) mod frames;
 mod incoming;
 mod keepalive;
-mod large;
 mod outgoing;
 mod payload;
 mod preface;
+pub(crate) mod reader;
 mod session;
 mod settings;
 #[cfg(test)]
@@ -30,6 +30,7 @@ use flotilla_tls::{Cause, Stream, TlsError};
 use flotilla_types::{Clock, Failure, Reason};
 use incoming::Incoming;
 use preface::Prefaced;
+use reader::Pauses;
 use session::Sessions;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -50,7 +51,6 @@ pub async fn serve(
     let protocol = Http2 {
         routes: routes.prepare(),
         sessions: Sessions::new(settings.clone(), &metrics, Arc::clone(&clock)),
-        large: settings.large_message_bytes.map(large::Budget::new),
         settings: settings.clone(),
         phases: phases.clone(),
     };
@@ -60,7 +60,6 @@ pub async fn serve(
 struct Http2 {
     routes: Routes,
     sessions: Sessions,
-    large: Option<large::Budget>,
     settings: Settings,
     phases: Phases,
 }
@@ -73,10 +72,10 @@ impl Protocol for Http2 {
     }
 
     async fn serve(&self, io: Prefaced, connection: Connection) {
-        let mut routes = self.routes.clone();
+        let (mut routes, pauses) = (self.routes.clone(), Pauses::default());
         let handler = |mut request: http::Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(&connection.client));
-            let request = request.map(|body| large::Limited::new(body, self.large.clone()));
+            request.extensions_mut().insert(pauses.clone());
             tower::Service::call(&mut routes, request)
         };
         if let Err(error) = self.sessions.serve(io, handler, connection.closing()).await {

@@ -126,7 +126,6 @@ pub(super) async fn serve_clients(
     settings.listener.tls = context.acceptor(Port::Client);
     settings.identity = Some(context.identity(Port::Client));
     settings.kafka_address.clone_from(&context.kafka_address);
-    settings.large_message_bytes = Some(config.broker.produce_in_flight_bytes.get());
     settings.listener.ends_with_certificate = ports::authenticates_clients(config);
     settings.listener.on_closed = OnClosed::call({
         let broker = Arc::clone(broker);

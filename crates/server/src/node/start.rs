@@ -89,7 +89,10 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     }
     broker.advertise_kafka(context.kafka_address.clone());
     broker.set_security_summary(ports::security_summary(config, &addresses));
-    broker.set_shared_settings(config.shared_settings());
+    let mut shared = config.shared_settings();
+    // A leader's read lease relies on the timeout of its followers.
+    shared.insert("raft.election_min_ms".to_owned(), config.raft.election_min_ms.to_string());
+    broker.set_shared_settings(shared);
     let has_listener =
         |anonymous: Anonymous| config.kafka_security().iter().any(|one| one.anonymous == anonymous);
     broker.set_anonymous_listeners(has_listener(Anonymous::Allow), has_listener(Anonymous::Acls));

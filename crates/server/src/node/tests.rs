@@ -35,6 +35,7 @@ mod limits;
 mod messaging;
 mod moves;
 mod queue;
+mod requests;
 mod restart;
 mod schemas;
 mod sizes;

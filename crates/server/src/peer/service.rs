@@ -5,7 +5,7 @@ use crate::grpc::transport::frames::{encoded, put_prefix};
 use crate::identity::{Refused, Synced};
 use crate::peer::callers::Callers;
 use crate::peer::link::PACKET_MAX_BYTES;
-use crate::peer::progress::{Progress, WithProgress};
+use crate::peer::packets::{Packets, WithPackets};
 use crate::peer::{PeerTransport, REMOVED_AT, frames};
 use bytes::Bytes;
 use flotilla_broker::Broker;
@@ -83,8 +83,8 @@ impl PeerService {
     }
 
     /// Ready for a listener.
-    pub fn into_server(self) -> WithProgress<PeerServer<Self>> {
-        WithProgress(
+    pub fn into_server(self) -> WithPackets<PeerServer<Self>> {
+        WithPackets(
             PeerServer::new(self)
                 .max_decoding_message_size(PACKET_MAX_BYTES)
                 .max_encoding_message_size(PACKET_MAX_BYTES),
@@ -125,11 +125,10 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<wire::Packet>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
-        let progress: Progress = request.extensions().get().cloned().unwrap_or_default();
-        let mut packets = request.into_inner();
+        let mut packets = Packets::of(&request);
         let timeout =
             self.transport.get().map_or(HELLO_TIMEOUT, |transport| transport.shared.settings.connect_timeout);
-        let first = tokio::time::timeout(timeout, packets.message())
+        let first = tokio::time::timeout(timeout, packets.next(drop))
             .await
             .map_err(|_| Status::deadline_exceeded("handshake timed out"))??;
         let hello = first.as_ref().and_then(|packet| packet.hello.as_ref());
@@ -151,7 +150,7 @@ impl Peer for PeerService {
         let arrived = transport.arrive(from);
         // The answer's stream reads the packets: it is dropped with its connection, and nothing is left behind.
         let receipts = futures::stream::unfold(Some((packets, Some(greeting), arrived)), move |state| {
-            let (shared, progress) = (Arc::clone(&shared), progress.clone());
+            let shared = Arc::clone(&shared);
             async move {
                 let (mut packets, greeting, arrived) = state?;
                 if let Some(greeting) = greeting {
@@ -171,7 +170,7 @@ impl Peer for PeerService {
                             inbound.receive_part(from, shard, bytes);
                         }
                     };
-                    match progress.watch(packets.message(), report).await {
+                    match packets.next(report).await {
                         Ok(Some(packet)) => {
                             let synced = Synced { incarnation, batch: packet.synced_batch };
                             if let Err(refused) = shared.registry.check_packet(from, epoch, synced) {

@@ -22,16 +22,19 @@ pub(super) fn limit(root: &Path) -> Option<u64> {
         else {
             continue;
         };
-        let (mount, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
+        // Above `memory.high`, the kernel throttles the process until it is of no use.
+        let (mount, files) = match controllers {
+            "" => ("sys/fs/cgroup", &["memory.max", "memory.high"][..]),
             _ if controllers.split(',').any(|name| name == "memory") => {
-                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
+                ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"][..])
             }
             _ => continue,
         };
         // Limits of ancestors apply too. A container may see its own group at the mount point, whatever its name.
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
-            limits.extend(read(&Path::new(mount).join(group).join(file)).trim().parse::<u64>().ok());
+            let limit =
+                |file: &&str| read(&Path::new(mount).join(group).join(file)).trim().parse::<u64>().ok();
+            limits.extend(files.iter().filter_map(limit));
         }
     }
     limits.into_iter().min()
@@ -58,6 +61,7 @@ pub(super) fn divide(config: &mut Config, limit: u64) {
         (&mut broker.produce_in_flight_bytes, default.broker.produce_in_flight_bytes, 16, 16),
         (&mut broker.compaction.map_bytes, default.broker.compaction.map_bytes, 32, 4),
         (&mut broker.groups.offsets_bytes, default.broker.groups.offsets_bytes, 32, 4),
+        (&mut limits.request_bytes, default.limits.request_bytes, 8, 32),
         (&mut limits.kafka_buffer_bytes, default.limits.kafka_buffer_bytes, 16, 32),
         (&mut limits.web_buffer_bytes, default.limits.web_buffer_bytes, 32, 64),
         (&mut peer.queue_bytes, default.peer.queue_bytes, 64, 16),
@@ -99,6 +103,7 @@ pub(super) fn fit(config: &mut Config, limit: u64) -> Vec<String> {
         ("broker.read_bytes", config.broker.read_bytes.0),
         ("broker.produce_in_flight_bytes", config.broker.produce_in_flight_bytes.0),
         ("limits.receive_bytes", config.limits.receive_bytes.0),
+        ("limits.request_bytes", config.limits.request_bytes.0),
     ];
     let peers = config.nodes().len() as u64 - 1;
     if peers > 0 {
@@ -142,6 +147,7 @@ mod tests {
             ("0::/a/b", "a/b/memory.max", "max", 8 * GIB),
             ("0::/a/b", "a/b/memory.max", "1073741824\n", GIB),
             ("0::/a/b", "a/memory.max", "1073741824", GIB),
+            ("0::/a/b", "a/b/memory.high", "1073741824", GIB),
             ("0::/", "memory.max", "1073741824", GIB),
             ("5:cpu:/x\n4:memory:/a", "memory/a/memory.limit_in_bytes", "1073741824", GIB),
             ("4:memory:/docker/id", "memory/memory.limit_in_bytes", "1073741824", GIB),
@@ -187,7 +193,7 @@ mod tests {
     #[test]
     fn settings_beyond_the_limit_are_lowered_or_reported() {
         let mut config = Config::default();
-        assert_eq!(fit(&mut config, 4 * GIB), [""; 0]);
+        assert_eq!(fit(&mut config, 8 * GIB), [""; 0]);
         let warnings = fit(&mut config, 2 * GIB);
         assert!(warnings.len() == 1 && warnings[0].contains("limits.receive_bytes = 2GiB"), "{warnings:?}");
         config.listen.kafka = "127.0.0.1:9092".into();

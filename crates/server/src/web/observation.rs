@@ -34,7 +34,9 @@ impl<'a> Observation<'a> {
             tracer.malformed();
         }
         let carried = parent.and_then(|parent| parent.context());
-        let trace = carried.and_then(|parent| tracer.begin(Some(parent), 0.0)).map(Traced::new);
+        let trace = carried.and_then(|parent| tracer.begin(Some(parent), 0.0));
+        let trace =
+            trace.map(|begun| Traced::with_state(begun, flotilla_otlp::propagation::trace_state(headers)));
         Self { carried, trace, is_long_poll: false, route, started: clock.monotonic(), tracer, clock }
     }
 
@@ -84,6 +86,7 @@ impl<'a> Observation<'a> {
                 .with("http.response.status_code", u32::from(status.as_u16()))
                 .linked(self.carried.filter(|_| self.trace.is_none()));
         span.attributes.extend(trace.take_notes());
+        span.state.clone_from(&trace.state);
         self.tracer.record(match failure {
             Some(failure) => span.failed(failure.reason.name(), failure.message.clone()),
             None => span,

@@ -175,12 +175,18 @@ impl TraceState {
 
     /// Returns `None` if the text is empty, too long or malformed. The context is then propagated without it.
     pub fn read(text: &str) -> Option<Self> {
-        let members = || text.split(',').map(|member| member.trim_matches([' ', '\t']));
-        let is_fit = text.len() <= Self::MAX_BYTES
-            && members().count() <= Self::MEMBERS_MAX
-            && members().any(|member| !member.is_empty())
-            && members().filter(|member| !member.is_empty()).all(is_member);
-        is_fit.then(|| Self(text.into()))
+        (text.len() <= Self::MAX_BYTES && Self::is_valid(text)).then(|| Self(text.into()))
+    }
+
+    /// Whether the text is a list that W3C allows, of any length.
+    pub fn is_valid(text: &str) -> bool {
+        let all = || text.split(',').map(|member| member.trim_matches([' ', '\t']));
+        let members = || all().filter(|member| !member.is_empty());
+        let keys = || members().map(|member| member.split('=').next());
+        all().count() <= Self::MEMBERS_MAX
+            && members().next().is_some()
+            && members().all(is_member)
+            && keys().enumerate().all(|(index, key)| !keys().take(index).any(|earlier| earlier == key))
     }
 
     /// As it was received.

@@ -125,8 +125,10 @@ fn a_tracestate_that_is_malformed_is_left_out() {
     }
     let long = format!("a={}", "x".repeat(600));
     let many = (0..33).map(|n| format!("k{n}=v")).collect::<Vec<_>>().join(",");
-    for bad in ["", " , ", "a", "a=", "=1", "A=1", "a=b=c", "a=\u{7f}", "a=\n", "_a=1", "é=1", &long, &many]
-    {
+    for bad in [
+        "", " , ", "a", "a=", "=1", "A=1", "a=b=c", "a=\u{7f}", "a=\n", "_a=1", "é=1", "a=1,a=2", &long,
+        &many,
+    ] {
         assert_eq!(TraceState::read(bad), None, "{bad:?}");
     }
 }

@@ -30,9 +30,5 @@ data:
     insecure = true
     {{- end }}
 
-    [limits]
-    # With the store and the caches, this fits a memory limit of 3 GiB.
-    receive_bytes = "384MiB"
-
     [log]
     format = "json"

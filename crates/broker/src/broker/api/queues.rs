@@ -82,7 +82,7 @@ impl Broker {
     }
 
     /// Settles records at their partitions' leaders. Returns one entry per settlement, which is `None` on success.
-    #[gate(needs = [group(Permission::Read, group_id)])]
+    #[gate(needs = [group(Permission::Read, group_id)], each = "read on the topic of each record")]
     pub async fn settle(
         &self,
         context: &Context,

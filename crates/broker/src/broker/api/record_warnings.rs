@@ -2,9 +2,10 @@
 
 use crate::broker::Broker;
 use crate::broker::needs;
-use crate::context::Context;
+use crate::context::{Context, TRACE_MAX_BYTES};
 use crate::produce::NewRecord;
 use crate::queue::Pull;
+use flotilla_types::bytesize::ByteSize;
 use flotilla_types::topic::warnings::without_queue_group;
 use flotilla_types::{GroupId, Monotonic, Permission, TopicName};
 use parking_lot::Mutex;
@@ -26,7 +27,22 @@ pub(crate) struct KnownGroups(Mutex<HashMap<Key, (Monotonic, bool)>>);
 #[crate::operations("they complete the responses of `send_records` and `pull`")]
 impl Broker {
     /// The warnings about records that were sent.
-    pub async fn send_warnings(&self, name: &TopicName, records: &[NewRecord]) -> Vec<String> {
+    pub async fn send_warnings(
+        &self,
+        context: &Context,
+        name: &TopicName,
+        records: &[NewRecord],
+    ) -> Vec<String> {
+        let [_, dropped] = context.trace_headers(records.len(), self.core.config.store_baggage);
+        let mut warnings = self.delay_warnings(name, records).await;
+        warnings.extend(dropped.iter().map(|(header, value)| {
+            let (bytes, count, limit) = (value.len(), records.len(), ByteSize(TRACE_MAX_BYTES as u64));
+            format!("{header} was not stored: {count} copies of {bytes} bytes exceed {limit}; send fewer records in each request")
+        }));
+        warnings
+    }
+
+    async fn delay_warnings(&self, name: &TopicName, records: &[NewRecord]) -> Vec<String> {
         let now = self.core.clock.wall();
         let latest =
             records.iter().filter_map(|record| record.deliver_at.or(record.expire_at.and(Some(now)))).max();

@@ -6,6 +6,8 @@ use std::fmt::Display;
 /// A request is logged before it is validated, so the size of a line needs its own limits.
 const TEXT_MAX_BYTES: usize = 8192;
 const VALUE_MAX_CHARS: usize = 300;
+/// Fits a principal, its operations and the longest ID.
+const NAMES_MAX_BYTES: usize = 2048;
 
 /// Values by name. They must not contain secrets or the content of records.
 #[derive(Clone, Debug, Default)]
@@ -69,6 +71,15 @@ impl<N: Display, V: Display> FromIterator<(N, V)> for Fields {
     }
 }
 
+/// Limits a field that has no name of its own. A valid ID is never cut.
+pub(super) fn cut(mut text: String) -> String {
+    if text.len() > NAMES_MAX_BYTES {
+        text.truncate(text.floor_char_boundary(NAMES_MAX_BYTES));
+        text += "...";
+    }
+    text
+}
+
 fn quoted(text: &str) -> String {
     let is_plain = |character: char| character.is_ascii_graphic() && !"=\"\\".contains(character);
     match text.char_indices().nth(VALUE_MAX_CHARS) {
@@ -95,5 +106,6 @@ mod tests {
             text.starts_with("retention=1s ") && text.ends_with(" more") && text.len() < 2 * TEXT_MAX_BYTES
         );
         assert_eq!(Fields::new().text(), None);
+        assert_eq!(cut("é".repeat(1 << 20)), "é".repeat(NAMES_MAX_BYTES / 2) + "...");
     }
 }

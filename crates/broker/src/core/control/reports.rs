@@ -63,7 +63,7 @@ pub(crate) struct NodeReport {
     /// Its authentication and TLS settings in words. Absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security: Option<String>,
-    /// Its access settings that must be equal on all nodes, and for how long it has had them. Absent from older nodes.
+    /// Its settings that must be equal on all nodes, and for how long it has had them. Absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_settings: Option<(BTreeMap<String, String>, Duration)>,
     /// Why its advertised client address does not lead to it. Absent from older nodes.
@@ -266,7 +266,7 @@ impl Core {
 
     /// The members to which this node has no working link.
     pub(crate) fn unreachable_members(&self) -> BTreeSet<NodeId> {
-        self.members_with(|fault| fault != Fault::RequestsStalled)
+        self.members_with(Fault::is_of_link)
     }
 
     fn members_with(&self, matches: fn(Fault) -> bool) -> BTreeSet<NodeId> {

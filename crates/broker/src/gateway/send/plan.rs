@@ -14,8 +14,6 @@ use flotilla_types::{
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
-/// The limit on the trace headers that are added to the records of one request.
-const TRACE_MAX_BYTES: usize = 8 << 20;
 /// Smaller bodies are not compressed, unless they exceed the topic's limit.
 const COMPRESS_MIN_BYTES: usize = 1024;
 /// The start of a large batch, which decides whether the batch is worth compressing.
@@ -47,10 +45,6 @@ impl<'a> Plan<'a> {
                 Failure::new(Reason::InvalidArgument, message).with("field", "records"),
             ));
         }
-        let fits = |kept: &&[TraceHeader]| {
-            count * kept.iter().map(|(_, value)| value.len()).sum::<usize>() <= TRACE_MAX_BYTES
-        };
-        let trace = (0..=trace.len()).rev().map(|kept| &trace[..kept]).find(fits).unwrap_or_default();
         let (timestamp, bodies) = (gateway.core.clock.wall(), Vec::with_capacity(count));
         let mut plan =
             Self { topic, batches: BTreeMap::new(), repeats: Vec::new(), records, bodies, timestamp };

@@ -186,9 +186,13 @@ async fn a_delay_without_a_queue_group_and_a_new_group_cause_warnings() {
     };
     for is_missing in [true, false] {
         for broker in cluster.brokers() {
-            assert_eq!(broker.send_warnings(&orders(), &[record(0, 0)]).await, [""; 0]);
+            assert_eq!(broker.send_warnings(&context(), &orders(), &[record(0, 0)]).await, [""; 0]);
             assert_eq!(
-                broker.send_warnings(&orders(), &delayed).await.concat().contains("not within the retention"),
+                broker
+                    .send_warnings(&context(), &orders(), &delayed)
+                    .await
+                    .concat()
+                    .contains("not within the retention"),
                 is_missing
             );
             assert_eq!(
@@ -198,4 +202,21 @@ async fn a_delay_without_a_queue_group_and_a_new_group_cause_warnings() {
         }
         cluster.broker(NodeId(1)).pull(&context(), pull.clone()).await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn baggage_is_stored_unless_it_is_disabled_or_reported() {
+    let caller = crate::Context { propagated: Some([("baggage", "a".repeat(900))].into()), ..context() };
+    let cluster = start(1).await;
+    for (records, is_enabled, expected) in
+        [(9000, true, [1, 0]), (10_000, true, [0, 1]), (10_000, false, [0, 0])]
+    {
+        assert_eq!(caller.trace_headers(records, is_enabled).map(|headers| headers.len()), expected);
+    }
+    let warnings =
+        cluster.broker(NodeId(1)).send_warnings(&caller, &orders(), &vec![record(0, 0); 10_000]).await;
+    assert!(
+        warnings.concat().starts_with("baggage was not stored: 10000 copies of 900 bytes"),
+        "{warnings:?}"
+    );
 }

@@ -75,6 +75,7 @@ async fn every_interface_reports_the_same_fault() {
         (Fault::Silent, "dropped packets", true),
         (Fault::DataStalled, "MTU", true),
         (Fault::RequestsStalled, "restart it", false),
+        (Fault::DiskStalled, "iostat", false),
     ] {
         println!("{fault:?}");
         let mut cluster = start().await;
@@ -87,6 +88,7 @@ async fn every_interface_reports_the_same_fault() {
                 cluster.stall_data(FAULTY, OTHER);
             }
             Fault::RequestsStalled => assert!(requests.as_mut().now_or_never().is_none()),
+            Fault::DiskStalled => cluster.store(FAULTY).set_hanging(true),
             Fault::Silent | Fault::Unheard => cluster.silence(FAULTY),
         }
         if is_isolated {
@@ -120,7 +122,17 @@ async fn every_interface_reports_the_same_fault() {
             assert_cannot_judge(&cluster, FAULTY, fault).await;
         }
 
+        if fault == Fault::DiskStalled {
+            let own =
+                health(&cluster, FAULTY).await.checks.into_iter().find(|check| check.name == "disk").unwrap();
+            assert!(
+                own.status == Status::Degraded && own.detail.contains("node 2: a read or write"),
+                "{own:?}"
+            );
+        }
+
         drop(requests);
+        cluster.store(FAULTY).set_hanging(false);
         cluster.end_silence();
         if fault == Fault::Disconnected {
             cluster.restart(FAULTY, LevelRange::SUPPORTED).await;

@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::forward::RequestError;
 use crate::queue::{Error, QueueManager};
 use flotilla_types::{FeatureLevel, GroupId, Offset, PartitionId, TimestampMs, TopicName, duration};
-use selection::{Remaining, format_token};
+use selection::{Match, Remaining, format_token};
 use std::time::Duration;
 
 const PAGE_DEFAULT: u32 = 100;
@@ -132,14 +132,27 @@ impl QueueManager {
             .filter(|state| list.states.contains(state))
             .collect();
         let parts = self.split_selection(group, topic, list.selector.as_ref(), &list.page_token).await?;
-        let (mut next, mut requests) = (Remaining::new(), Vec::new());
+        let (mut next, mut results) = (Remaining::new(), Vec::new());
         next.extend(parts.iter().map(|part| (part.partition, part.range)));
-        for part in parts.iter().take(PAGE_PARTITIONS) {
-            let (group, target, states) = (group.clone(), part.target.clone(), states.clone());
-            requests.push(FindJobs { group, shard: part.shard, target, states, range: part.range, limit });
+        let selector = list.selector.as_ref();
+        let page = &parts[..parts.len().min(PAGE_PARTITIONS)];
+        for chunk in page.chunks(selector.map_or(PAGE_PARTITIONS, JobSelector::concurrency)) {
+            let requests = chunk.iter().map(|part| {
+                let target = selector.map_or(Match::All, |of| of.in_partition(part.partition));
+                FindJobs {
+                    group: group.clone(),
+                    shard: part.shard,
+                    target,
+                    states: states.clone(),
+                    range: part.range,
+                    limit,
+                }
+            });
+            let requests = requests.collect();
+            results.extend(self.call_each(requests).await);
         }
         let mut jobs = Vec::new();
-        for (part, result) in parts.iter().zip(unless_all_failed(self.call_each(requests).await)?) {
+        for (part, result) in parts.iter().zip(unless_all_failed(results)?) {
             let Some((found, (searched, end))) = result else { continue };
             let room = limit as usize - jobs.len();
             match found.get(room).map_or(searched, |job| job.offset) {
@@ -194,21 +207,22 @@ impl QueueManager {
         let covers_leased = self.has_level(FeatureLevel::V0_3);
         let parts = self.split_selection(group, topic, Some(target), page_token).await?;
         self.recheck(context)?;
-        let mut requests = Vec::with_capacity(parts.len());
-        for part in &parts {
-            let (group, target) = (group.clone(), part.target.clone());
-            requests.push(ChangeJobs {
-                group,
+        let mut results = Vec::with_capacity(parts.len());
+        for chunk in parts.chunks(target.concurrency()) {
+            let requests = chunk.iter().map(|part| ChangeJobs {
+                group: group.clone(),
                 shard: part.shard,
-                target,
+                target: target.in_partition(part.partition),
                 range: part.range,
                 validate_only: *validate_only,
                 due,
                 revoke_leases: *revoke_leases,
             });
+            let requests = requests.collect();
+            results.extend(self.call_each(requests).await);
         }
         let (mut counts, mut next) = (Cancelled::default(), Remaining::new());
-        for (part, result) in parts.iter().zip(unless_all_failed(self.call_each(requests).await)?) {
+        for (part, result) in parts.iter().zip(unless_all_failed(results)?) {
             match result {
                 Some((found, rest)) => {
                     counts.add(found);

@@ -158,6 +158,7 @@ impl QueuePartition {
             let span = self.env.core.span(name, SpanKind::Internal, started.place, (now, now));
             let span = self
                 .annotate(span, *offset)
+                .with("messaging.operation.name", "dead-letter")
                 .with_some(CONVERSATION_ID, correlation_id)
                 .with("messaging.flotilla.cause", cause)
                 .with("messaging.flotilla.reason", death.reason.clone())

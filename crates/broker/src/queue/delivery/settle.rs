@@ -17,7 +17,7 @@ use flotilla_machine::queue::{
 };
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{SpanKind, TraceContext};
-use flotilla_types::{Failure, GroupId, Monotonic, Offset, ShardId, TransactionalId};
+use flotilla_types::{Failure, GroupId, Monotonic, Offset, Permission, Resource, ShardId, TransactionalId};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ impl QueueManager {
     /// Settles records through any node. Returns the failure of each settlement, in order.
     pub async fn settle(
         &self,
-        _context: &Context,
+        context: &Context,
         group: &GroupId,
         settlements: Vec<Settlement>,
     ) -> Result<Vec<Option<Failure>>, Error> {
@@ -62,6 +62,9 @@ impl QueueManager {
             answers[position] = Some(error.describe());
         }
         let calls = by_shard.into_iter().map(|(shard, (numbers, settlements))| async move {
+            if let Err(denied) = self.permit_settling(context, shard) {
+                return (numbers, Err(denied));
+            }
             (numbers, self.call(Settle { group: group.clone(), shard, settlements }).await)
         });
         for (numbers, answer) in join_all(calls).await {
@@ -79,6 +82,13 @@ impl QueueManager {
             metrics::count(&self.metrics.group_errors, failure.reason);
         }
         Ok(answers)
+    }
+
+    /// A delivery ID names no topic, so the gate cannot check it. A shard without a topic has no job to settle.
+    fn permit_settling(&self, context: &Context, shard: ShardId) -> Result<(), Error> {
+        let routes = self.routes();
+        let topic = routes.of_shard(shard).map(|(topic, ..)| Resource::topic(topic.name.as_str()));
+        Ok(self.permit(context, topic.map(|topic| (Permission::Read, topic)))?)
     }
 
     /// Settles records of one partition that this node leads. One answer per settlement, in order; an error if it does
@@ -287,6 +297,7 @@ impl QueuePartition {
         );
         let span = self
             .annotate(span, id.offset)
+            .with("messaging.operation.name", "ack")
             .with("messaging.flotilla.outcome", outcome.name())
             .with_some("messaging.flotilla.transactional_id", transaction.map(ToString::to_string));
         self.env.core.tracer.record(match settled {

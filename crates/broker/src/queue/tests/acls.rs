@@ -192,3 +192,32 @@ async fn during_an_upgrade_an_unprotected_dead_letter_keeps_its_copy_and_causes_
     let warnings = broker.get_queue_group(&context(), &group()).await.unwrap().unwrap().warnings;
     assert!(warnings.iter().any(|warning| warning.message.starts_with("with behavior 0.3")), "{warnings:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn every_outcome_requires_read_on_the_topic() {
+    let node = node_with(&["job"]).await;
+    let of_group = caller(&node, "outsider", &["read group:workers"]).await;
+    let worker = caller(&node, "worker", &["read group:workers", "read topic:orders"]).await;
+    let delivery = take(&node.broker, 1).await.remove(0);
+    let settle = async |caller, outcome| {
+        let failures = node.broker.settle(caller, &group(), vec![says(&delivery, outcome)]).await.unwrap();
+        failures[0].as_ref().map(|failure| failure.reason)
+    };
+    for outcome in [Outcome::Acknowledge, Outcome::Reject, Outcome::Release, Outcome::Extend] {
+        assert_eq!(settle(&of_group, outcome).await, Some(Reason::PermissionDenied), "{outcome:?}");
+    }
+    assert_eq!(settle(&worker, Outcome::Acknowledge).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_share_consumer_attaches_its_group_only_to_topics_that_it_may_read() {
+    let node = node_with(&["job"]).await;
+    let outsider = caller(&node, "outsider", &["read group:workers", "describe topic:*"]).await;
+    let worker = caller(&node, "worker", &["read group:workers", "read topic:orders"]).await;
+    for (caller, is_attached) in [(outsider, false), (worker, true)] {
+        let shares = share::ShareGroups::new(Arc::clone(&node.broker.queues));
+        shares.ensure_exists(&caller, &group(), vec![topic()], None).await.unwrap();
+        let found = node.broker.get_queue_group(&administrator(), &group()).await.unwrap();
+        assert_eq!(found.is_some(), is_attached, "{}", caller.principal);
+    }
+}

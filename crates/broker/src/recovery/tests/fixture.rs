@@ -104,7 +104,8 @@ impl Fixture {
 
     /// Makes the node's partitions lag, while its other shards stay current.
     pub fn refuse_records(&self, node: u32, refuses: bool) {
-        self.cluster.broker(NodeId(node)).core.serving().unwrap().host.set_full(refuses);
+        let space = if refuses { flotilla_raft::Space::Exhausted } else { flotilla_raft::Space::Available };
+        self.cluster.broker(NodeId(node)).core.serving().unwrap().host.set_space(space);
     }
 
     /// Kills these nodes, reconnects the silent ones, and lets the survivors' leases expire.

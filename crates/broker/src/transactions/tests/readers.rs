@@ -230,7 +230,7 @@ async fn with_a_full_disk_transactions_are_decided_and_told() {
     put(&node, &first, 0, &["a"]).await;
     put(&node, &second, 0, &["b"]).await;
     node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 1 << 30, used: 0, reserved: 0 });
-    node.broker.core.serving().unwrap().host.set_full(true);
+    node.broker.core.serving().unwrap().host.set_space(flotilla_raft::Space::Exhausted);
     assert_eq!(reason(node.produce(request(&first, 0, 1, &["c"])).await), Reason::DiskFull);
     for (holder, commit) in [(&first, true), (&second, false)] {
         let ended = node.broker.end_transaction(&context(), holder.clone(), commit).await.unwrap();
@@ -246,7 +246,7 @@ async fn with_a_full_disk_transactions_are_decided_and_told() {
     let again = hold(&node, "first").await;
     assert!(again.epoch > first.epoch, "an id is taken over with a full disk too");
     node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 50 << 30, used: 0, reserved: 0 });
-    node.broker.core.serving().unwrap().host.set_full(false);
+    node.broker.core.serving().unwrap().host.set_space(flotilla_raft::Space::Available);
     assert_eq!(put(&node, &again, 0, &["d"]).await, 2);
     end(&node, &again, true).await;
     assert_eq!(read(&node, 0, COMMITTED).await, (vec![0, 2], 3));

@@ -80,7 +80,7 @@ fn only_large_frames_prove_a_new_connection() {
         fixture.run(2, &[(0, false), (1, false)], false);
     }
     assert_eq!(fixture.detector.fault(PEER), Some(Fault::DataStalled));
-    assert!(fixture.detector.report(PEER, 1).wants_large_probes);
+    assert!(fixture.detector.report(PEER, 1, None).wants_large_probes);
     assert_eq!(fixture.run(2, &[(0, true), (1, true)], false), None);
 }
 
@@ -88,11 +88,11 @@ fn only_large_frames_prove_a_new_connection() {
 fn a_node_that_sends_huge_frames_gets_more_time() {
     let mut fixture = Fixture::new();
     assert!(fixture.detector.note_huge_frame());
-    let report = fixture.detector.report(PEER, 2);
+    let report = fixture.detector.report(PEER, 2, None);
     fixture.detector.hear(PEER, Some(report), true, fixture.now);
     assert_eq!((0..20).position(|_| fixture.tick(300, false).is_some()), Some(11));
     fixture.run(48, &[], false);
-    assert!(!fixture.detector.report(PEER, 2).sends_huge_frames);
+    assert!(!fixture.detector.report(PEER, 2, None).sends_huge_frames);
 }
 
 #[test]

@@ -6,9 +6,11 @@
 
 use super::wire;
 use crate::grpc::credit::Credit;
+use crate::grpc::requests::Messages;
 use crate::grpc::{Api, STOPPING, count};
 use crate::shutdown::Phase;
 use flotilla_broker::gateway::WorkerStream;
+use flotilla_broker::memory::requests::Reservation;
 use flotilla_broker::queue::{Error, Event, Policy, Room};
 use flotilla_broker::{Context, forward};
 use flotilla_proto::convert::Invalid;
@@ -24,7 +26,7 @@ use futures::stream::{BoxStream, FuturesOrdered};
 use futures::{FutureExt, StreamExt};
 use std::sync::Arc;
 use tokio::task::JoinSet;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Messages with settlements that are being decided at once.
 const SETTLING_MAX: usize = 16;
@@ -33,7 +35,7 @@ const SETTLING_MAX: usize = 16;
 pub(super) fn serve(
     api: Api,
     context: Context,
-    requests: Streaming<v1::ReceiveRequest>,
+    requests: Messages<v1::ReceiveRequest>,
 ) -> BoxStream<'static, Result<v1::ReceiveResponse, Status>> {
     let closing = api.stream_end(&context, Phase::Closing);
     let stream = Stream { api, context, requests, closing, worker: None };
@@ -47,7 +49,7 @@ pub(super) fn serve(
 struct Stream {
     api: Api,
     context: Context,
-    requests: Streaming<v1::ReceiveRequest>,
+    requests: Messages<v1::ReceiveRequest>,
     closing: crate::grpc::StreamEnd,
     /// Absent until its first message.
     worker: Option<Worker>,
@@ -71,10 +73,10 @@ impl Stream {
             let Some(worker) = &mut self.worker else {
                 let first = tokio::select! {
                     why = &mut self.closing => return Err(Status::unavailable(why)),
-                    first = self.requests.next() => first,
+                    first = self.requests.reserved() => first?,
                 };
-                let Some(first) = first else { return Ok(None) };
-                self.worker = Some(open(&self.api, &self.context, first?).await?);
+                let Some((first, _memory)) = first else { return Ok(None) };
+                self.worker = Some(open(&self.api, &self.context, first).await?);
                 continue;
             };
             if worker.has_half_closed && worker.settling.is_empty() {
@@ -94,10 +96,10 @@ impl Stream {
                     let event = event.map_err(|error| refuse(&self.api, &self.context, &error))?;
                     return Ok(Some(worker.tell(event)));
                 }
-                message = self.requests.next(), if reads => match message {
+                message = self.requests.reserved(), if reads => match message? {
                     None => worker.has_half_closed = true,
-                    Some(message) => {
-                        let taken = worker.take((&self.api, &self.context), message?);
+                    Some((message, memory)) => {
+                        let taken = worker.take((&self.api, &self.context), message, memory);
                         taken.map_err(|invalid| refuse(&self.api, &self.context, &invalid))?;
                     }
                 },
@@ -194,7 +196,12 @@ impl Worker {
         }
     }
 
-    fn take(&mut self, (api, context): (&Api, &Context), message: v1::ReceiveRequest) -> Result<(), Invalid> {
+    fn take(
+        &mut self,
+        (api, context): (&Api, &Context),
+        message: v1::ReceiveRequest,
+        memory: Option<Reservation>,
+    ) -> Result<(), Invalid> {
         match message.request {
             Some(Request::Credit(credit)) => {
                 let had_room = self.credit.is_available();
@@ -218,7 +225,10 @@ impl Worker {
                     return Err(Invalid::new("settle.group_id", "is not the group of the stream"));
                 }
                 let (api, context) = (api.clone(), context.clone());
-                let settled = async move { api.settle_each(&context, &group, settle.settlements).await };
+                let settled = async move {
+                    let _memory = memory;
+                    api.settle_each(&context, &group, settle.settlements).await
+                };
                 self.settling.push_back(in_task(settled).boxed());
             }
             Some(Request::Open(_)) => return Err(Invalid::new("open", "was sent twice")),

@@ -30,8 +30,6 @@ pub struct Settings {
     pub identity: Option<NodePort>,
     /// Logged when a Kafka client connects to this port.
     pub kafka_address: Option<String>,
-    /// The memory for the large messages that all connections are receiving. `None` does not limit them.
-    pub large_message_bytes: Option<usize>,
     /// A connection without an in-flight request for this long is closed.
     pub idle_timeout: Duration,
     /// Interval between pings on a connection without traffic.
@@ -58,7 +56,6 @@ impl Settings {
             listener: listener::Settings::client(limits),
             identity: None,
             kafka_address: None,
-            large_message_bytes: None,
             idle_timeout: limits.idle_timeout,
             keepalive_interval: limits.keepalive_interval,
             keepalive_timeout: limits.keepalive_timeout,

@@ -59,7 +59,7 @@ pub(super) async fn send(
     let sent = broker.send_records(context, &topic, &records).await.map_err(failed)?;
     let results: Vec<_> =
         sent.iter().map(|sent| json!({"partition": sent.partition, "offset": sent.offset, "duplicate": sent.is_duplicate})).collect();
-    let mut warnings = broker.send_warnings(&topic, &records).await;
+    let mut warnings = broker.send_warnings(context, &topic, &records).await;
     warnings.extend(ignored);
     let warnings = warnings_field(&warnings);
     Ok(format!("{{\"results\":{}{warnings}}}\n", Value::from(results)))

@@ -75,7 +75,7 @@ export class Committer {
     if (membership.hasEnded()) {
       throw createError(
         "FENCED_MEMBER_EPOCH",
-        `the consumer has lost its partitions in group ${options.group}: poll to rejoin`,
+        `the consumer has lost its partitions in group ${options.group}: uncommitted records are delivered again`,
         { action: "REJOIN" },
       );
     }

@@ -3,6 +3,7 @@
 use crate::context::Context;
 use crate::fetch;
 use crate::forward::{RequestError, as_text};
+use crate::queue::manager::routing::CONCURRENCY;
 use crate::queue::partition::QueuePartition;
 use crate::queue::types::batch::DecodedBatch;
 use crate::queue::types::excluded::{Excluded, runs_where};
@@ -18,6 +19,8 @@ use std::sync::Arc;
 
 /// The maximum number of offsets in one request.
 const OFFSETS_MAX: usize = 10_000;
+/// The limit on the copies of one selector that exist at once.
+const COPIES_BYTES: usize = 256 << 10;
 /// The size of one read from the log, and the number of reads per request and partition.
 pub(super) const READ_BYTES: usize = 256 << 10;
 pub(super) const READS_MAX: usize = 32;
@@ -64,7 +67,6 @@ pub(super) type Remaining = BTreeMap<PartitionId, Option<Run>>;
 pub(super) struct Part {
     pub partition: PartitionId,
     pub shard: ShardId,
-    pub target: Match,
     pub range: Option<Run>,
 }
 
@@ -112,12 +114,7 @@ impl QueueManager {
             let unknown =
                 || Error::invalid("partition", partition.get(), format!("0 to {}", shards.len() - 1));
             let shard = *shards.get(partition.get() as usize).ok_or_else(unknown)?;
-            parts.push(Part {
-                partition,
-                shard,
-                target: selector.map_or(Match::All, |of| of.in_partition(partition)),
-                range,
-            });
+            parts.push(Part { partition, shard, range });
         }
         self.check_reader(group, topic).await?;
         Ok(parts)
@@ -225,7 +222,17 @@ impl QueuePartition {
 }
 
 impl JobSelector {
-    fn in_partition(&self, partition: PartitionId) -> Match {
+    /// The number of partitions that are queried at once. Each request has a copy of the selector.
+    pub(super) fn concurrency(&self) -> usize {
+        let bytes = match self {
+            Self::Key(key) => key.len(),
+            Self::MessageId(id) => id.len(),
+            Self::Filter(_) | Self::Offsets(_) => 0,
+        };
+        (COPIES_BYTES / bytes.max(1)).clamp(1, CONCURRENCY)
+    }
+
+    pub(super) fn in_partition(&self, partition: PartitionId) -> Match {
         match self {
             Self::Key(key) => Match::Key(key.clone().into()),
             Self::MessageId(id) => Match::MessageId(id.clone()),

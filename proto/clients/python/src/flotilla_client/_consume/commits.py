@@ -128,7 +128,8 @@ class Committer:
     ) -> None:
         member = self._member
         if membership.has_ended():
-            raise FencedError(f"the consumer has lost its partitions in group {member.group}; poll to rejoin", action="REJOIN")
+            message = f"the consumer has lost its partitions in group {member.group}; uncommitted records are delivered again"
+            raise FencedError(message, action="REJOIN")
         self._number += 1
         request = pb.CommitOffsetsRequest(
             group_id=member.group, member_id=member.id, member_epoch=membership.epoch, commit_number=self._number
