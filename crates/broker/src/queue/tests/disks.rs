@@ -30,7 +30,10 @@ async fn producers_are_refused_and_workers_free_the_space() {
         })
         .await;
         let broker = Arc::clone(cluster.broker(LEADER));
-        let config = TopicSettings { retention: Some(Retention::For(Duration::from_secs(1))), ..TopicSettings::default() };
+        let config = TopicSettings {
+            retention: Some(Retention::For(Duration::from_secs(1))),
+            ..TopicSettings::default()
+        };
         let wanted = CreateTopic { partition_count: 1, replication_factor: 3, config, ..create("orders") };
         create_on(&broker, wanted, [1, 2, 3].map(NodeId).to_vec()).await;
         configure(&broker, Policy::default()).await;
