@@ -656,13 +656,13 @@ mod tests {
     fn access_settings_may_differ_only_during_a_rolling_change() {
         let template = report(DiskState::Normal, 0).remove(&NodeId(2)).unwrap();
         for (other, minutes, status, is_named) in [
-            (Some(("rules", "a")), 600, Status::Healthy, false),
-            (Some(("rules", "b")), 1, Status::Healthy, true),
-            (Some(("rules", "b")), 600, Status::Degraded, true),
-            (Some(("listener", "b")), 600, Status::Healthy, false),
+            (Some(("auth.rules", "a")), 600, Status::Healthy, false),
+            (Some(("auth.rules", "b")), 1, Status::Healthy, true),
+            (Some(("auth.rules", "b")), 600, Status::Degraded, true),
+            (Some(("kafka.listener", "b")), 600, Status::Healthy, false),
             (None, 600, Status::Healthy, false),
         ] {
-            let nodes = [(NodeId(1), Some(("rules", "a")), 600), (NodeId(2), other, minutes)];
+            let nodes = [(NodeId(1), Some(("auth.rules", "a")), 600), (NodeId(2), other, minutes)];
             let reports = nodes.map(|(node, setting, minutes): (_, Option<(&str, &str)>, u64)| {
                 let age = std::time::Duration::from_secs(60 * minutes);
                 let shared_settings =

@@ -23,7 +23,7 @@ fn initial_and_added_pods_advertise_addresses_with_their_namespace() {
         assert_eq!(settings["advertise"]["peer"], format!("{pod}.{service}:7501"));
         assert_eq!(settings["advertise"]["client"], format!("{pod}.{service}:7401"));
         assert_eq!(settings["listen"]["web_hosts"][2], service);
-        assert_eq!(settings["limits"]["receive_bytes"], json!(null), "it follows from the memory limit");
+        assert_eq!(settings["limits"]["receive_bytes"], "2GiB", "only the default follows the memory limit");
     }
 }
 
@@ -58,7 +58,7 @@ fn the_config_map_stays_valid_for_released_clusters() {
     let config: toml::Table = Objects::parse(&text()).node_toml().parse().expect("node.toml is TOML");
     let mut keys: Vec<&str> = config.keys().map(String::as_str).collect();
     keys.sort_unstable();
-    assert_eq!(keys, ["cluster_id", "initial_nodes", "limits", "listen", "log", "node_id"]);
+    assert_eq!(keys, ["cluster_id", "initial_nodes", "listen", "log", "node_id"]);
     assert_eq!(config["cluster_id"].as_str(), Some("c1a5f0de-6b7e-4f0a-8f3e-2f0b6d9a1b52"));
     let nodes = config["initial_nodes"].as_array().expect("a list");
     let peers: Vec<&str> = nodes.iter().filter_map(|node| node["peer"].as_str()).collect();

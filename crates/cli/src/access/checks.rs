@@ -9,6 +9,9 @@ use flotilla_types::access::{Acl, Effect};
 use flotilla_types::{ResourceClass, ResourcePattern, dead_letter};
 use std::collections::BTreeSet;
 
+/// Each name is compared with all known ones, so only this many of an import are checked for typos.
+const CHECKED_MAX: usize = 50;
+
 pub(crate) fn reject_token(principal: &str) -> Result<(), Failed> {
     principals::reject_token(principal).map_err(Failed::Usage)
 }
@@ -63,7 +66,7 @@ async fn all_principals(admin: &Admin, names: BTreeSet<&str>) {
         // Older nodes do not have this call.
         let passwords = admin.passwords(None).await.unwrap_or_default();
         let users: Vec<&str> = passwords.iter().map(|password| password.principal.as_str()).collect();
-        warn_all(names.iter().filter_map(|name| principals::unmatched(name, &tokens, &users, &others)));
+        warn_all(names.iter().take(CHECKED_MAX).filter_map(|name| principals::unmatched(name, &tokens, &users, &others)));
         Ok(())
     })
     .await;
@@ -107,7 +110,7 @@ async fn unmatched_resources(admin: &Admin, class: ResourceClass, patterns: BTre
             }
             ResourceClass::Cluster | ResourceClass::TransactionalId => Vec::new(),
         };
-        warn_all(patterns.iter().filter_map(|pattern| resources::unmatched(pattern, &existing)));
+        warn_all(patterns.iter().take(CHECKED_MAX).filter_map(|pattern| resources::unmatched(pattern, &existing)));
         Ok(())
     })
     .await;

@@ -27,7 +27,7 @@ const SPARE_BYTES: usize = 128 << 10;
 /// The shortest time between two adjustments.
 const ROUND_MIN: Duration = Duration::from_millis(20);
 /// If no batch completes for this long, or for four commit times, the proposed ones no longer count. Their partitions may
-/// have lost their majority.
+/// have lost their majority. The disk may also be very slow, so the window starts again from its minimum.
 const STALL_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -133,6 +133,7 @@ impl Window {
             let mut state = self.state.lock();
             if (state.generation, state.returned) == progress {
                 (state.generation, state.used, state.spare_used) = (state.generation + 1, 0, 0);
+                state.limit = MIN_BYTES;
                 state.grant();
             }
         }
@@ -223,7 +224,7 @@ impl State {
         let mean = round.total_time / round.commits;
         self.commit_time = mean.max(target);
         // Some of the commits precede the last adjustment, so a full correction would oscillate.
-        let factor = target.div_duration_f64(mean.max(target / 4)).sqrt().max(0.5);
+        let factor = target.div_duration_f64(mean.max(target / 4)).sqrt();
         let scaled = |bytes: usize| ((bytes as f64 * factor) as usize + STEP_BYTES).max(MIN_BYTES);
         self.limit = if round.was_limited {
             scaled(self.limit)

@@ -27,6 +27,7 @@ async fn producers_are_refused_and_workers_free_the_space() {
             (config.disk.soft_free_bytes, config.disk.hard_free_bytes) = (ByteSize(LIMIT), ByteSize(LIMIT));
             (config.disk.soft_free_percent, config.disk.hard_free_percent, config.disk.hysteresis_percent) =
                 (0, 0, 0);
+            config.retention_interval = Duration::from_secs(1);
         })
         .await;
         let broker = Arc::clone(cluster.broker(LEADER));

@@ -1,7 +1,7 @@
 //! Takes the messages of one request through the stages of their method.
 
 use super::{Method, SMALL_BYTES};
-use crate::grpc::status;
+use crate::grpc::status::from_failure;
 use crate::grpc::transport::reader::{Pauses, Prefix, Reader};
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
@@ -150,7 +150,7 @@ impl Method {
             return Status::out_of_range(format!("the request is too large: {why}"));
         }
         let message = format!("the request is too large: {why}; send fewer records in each call");
-        status::from_failure(&Failure::new(Reason::BatchTooLarge, message))
+        from_failure(&Failure::new(Reason::BatchTooLarge, message))
     }
 
     fn overloaded(&self, bytes: usize) -> Status {
@@ -158,6 +158,6 @@ impl Method {
         let message = format!(
             "other requests use the memory for this one of {bytes} bytes; retry later, or raise limits.request_bytes"
         );
-        status::from_failure(&Failure::new(Reason::Overloaded, message).retry_after(RETRY_AFTER))
+        from_failure(&Failure::new(Reason::Overloaded, message).retry_after(RETRY_AFTER))
     }
 }

@@ -10,6 +10,7 @@ use flotilla_broker::testing::{
 use flotilla_testkit::until;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Compression, FeatureLevel, NodeId, Quota};
+use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use std::any::Any;
 use std::sync::Arc;
@@ -186,7 +187,13 @@ async fn block(cell: &Cell, wait: Wait) -> Option<Box<dyn Any>> {
             None
         }
         Wait::Memory(Used::Produced) => {
-            Some(Box::new(broker.admit_frame(broker.settings().produce_in_flight_bytes.get()).await))
+            let mut held = vec![broker.admit_frame(broker.settings().produce_in_flight_bytes.get()).await];
+            // Small batches have a reserve.
+            for bytes in [1024, 1] {
+                let admit = || tokio::task::unconstrained(broker.admit_frame(bytes)).now_or_never();
+                held.extend(std::iter::from_fn(admit));
+            }
+            Some(Box::new(held))
         }
         Wait::Memory(_) => Some(Box::new(exhaust_read_memory(broker))),
         Wait::Admitted | Wait::LongPoll => None,
