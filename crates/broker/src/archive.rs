@@ -2,7 +2,7 @@
 //!
 //! | module | runs on | task |
 //! | --- | --- | --- |
-//! | `point`, `piece`, `state` | | the formats in the bucket and in the controller's settings |
+//! | `point`, `piece`, `succession`, `state`, `setting` | | the formats in the bucket and in the controller's settings |
 //! | `identity` | every node | checks that its bucket is the cluster's archive |
 //! | `adoption` | the controller's leader | makes a bucket the cluster's archive |
 //! | `sealing`, `merging` | a partition's leader | upload records as remote chunks, and combine small ones |
@@ -11,6 +11,7 @@
 //! | `upload` | every node | uploads the entries up to those positions |
 //! | `rounds` | the controller's leader | writes a restore point per interval |
 //! | `flush` | any node | requests a restore point now |
+//! | `retirement` | every node | makes the cluster read-only for a failover, and has its last point written |
 //! | `retention`, `sweep` | the controller's leader | decide which points expire, and delete their objects |
 //! | `replay`, `verify`, `restore` | any node, or offline | read a restore point |
 //! | `findings` | the controller's leader | stores the damage that was found, and verifies points regularly |
@@ -34,17 +35,21 @@ mod point;
 mod replay;
 pub mod restore;
 pub(crate) mod retention;
+pub(crate) mod retirement;
 mod rounds;
 mod sealing;
+mod setting;
 pub(crate) mod state;
 pub(crate) mod status;
+pub mod succession;
 pub(crate) mod sweep;
 mod tiering;
 pub(crate) mod upload;
 mod verify;
 
 pub use error::Error;
-pub use point::PointSummary;
+pub use point::{PointSummary, late_after};
+pub use state::Failover;
 pub use status::{ArchiveStatus, PointPage, RestoreStatus};
 pub use verify::VerifyPage;
 
@@ -79,7 +84,11 @@ pub(crate) const HANDLERS: &[Handler<Archiver>] = &[
     Handler::of::<sweep::CompareChunks>(),
     Handler::of::<restore::topic::CreateRestoredTopic>(),
     Handler::of::<restore::topic::RestoreOffsets>(),
+    Handler::of::<restore::finish::StartHistory>(),
     Handler::of::<restore::finish::FinishRestore>(),
+    Handler::of::<retirement::RetireCluster>(),
+    Handler::of::<retirement::ResumeCluster>(),
+    Handler::of::<retirement::AwaitFrozen>(),
 ];
 
 pub(crate) struct Archiver {
@@ -104,6 +113,8 @@ pub(crate) struct Archiver {
     expiry: tokio::sync::Mutex<()>,
     /// Held while a setting is read and changed.
     settings_turn: tokio::sync::Mutex<()>,
+    /// Held while the retirement changes. Counts the attempts to resume.
+    retirement_turn: tokio::sync::Mutex<u64>,
     /// When this node last found no restore point of another cluster.
     history_checked_at: Mutex<Option<Monotonic>>,
     /// How long the nodes took to confirm the last hold. Zero if one did not respond.
@@ -134,6 +145,7 @@ impl Archiver {
             uploaded: Mutex::default(),
             expiry: tokio::sync::Mutex::new(()),
             settings_turn: tokio::sync::Mutex::new(()),
+            retirement_turn: tokio::sync::Mutex::new(0),
             history_checked_at: Mutex::default(),
             hold_latency: Mutex::default(),
             unstored: Mutex::default(),
@@ -155,6 +167,7 @@ impl Archiver {
             Box::pin(self.run_verification()),
             Box::pin(self.run_reports()),
             Box::pin(self.run_identity_checks()),
+            Box::pin(self.run_retirement_checks()),
             Box::pin(self.run_seeding()),
             Box::pin(self.run_replication()),
             Box::pin(self.run_gauges()),
@@ -171,6 +184,7 @@ impl Archiver {
     fn cluster_objects(&self) -> Result<&Objects, Error> {
         let objects = self.objects()?;
         self.core.require_level(FeatureLevel::V0_2).map_err(control::Error::remote)?;
+        self.core.read_controller(state::check)??;
         match self.core.read_controller(state::url)? {
             Some(url) if url == objects.url() => Ok(objects),
             recorded => {

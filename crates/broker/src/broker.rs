@@ -146,6 +146,7 @@ impl Broker {
             });
             broker.repairer.start_repaired_controller(&serving).await?;
             core.check_disk().await;
+            broker.archiver.check_retirement_at_start().await;
             core.rebuild_routes();
             reconciler.reconcile_once().await;
             core.rebuild_routes();

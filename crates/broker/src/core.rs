@@ -4,6 +4,7 @@
 //! the core. The core uses none of them.
 
 pub(crate) mod admission;
+mod archived;
 pub(crate) mod capacity;
 pub(crate) mod clock;
 mod condition;

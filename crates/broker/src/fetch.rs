@@ -29,6 +29,7 @@ mod read;
 mod records;
 mod remote;
 mod request;
+mod skipped;
 mod source;
 pub mod tail;
 pub(crate) mod time_slice;
@@ -44,7 +45,9 @@ pub use tail::FetchedBatch;
 
 pub(crate) use ahead::Ahead;
 pub(crate) use deliveries::{Deliveries, Noted};
+pub(crate) use error::first_lost_offset;
 pub(crate) use raft_log::index_row_from;
+pub(crate) use skipped::skipped_offsets;
 
 use crate::access::quotas::Used;
 use crate::context::Context;

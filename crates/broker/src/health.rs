@@ -7,6 +7,7 @@ mod backlog;
 mod clock;
 mod commits;
 mod damage;
+mod export;
 mod fsync;
 mod heal_request;
 mod healing;
@@ -21,9 +22,11 @@ mod racks;
 mod redundancy;
 mod restart;
 mod retention;
+mod retirement;
 mod schedules;
 mod settings;
 
+pub(crate) use export::export;
 pub use flotilla_types::api::HealthStatus as Status;
 pub use heal_request::HealError;
 pub(crate) use heal_request::check_heal_request;
@@ -64,7 +67,7 @@ pub struct Check {
     /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`,
     /// `retention`, `redundancy`, `limits`, `links`, `backlog`, `archive`, `commits`, `fsync_latency`, `schedules`,
     /// `racks`, `restart`.
-    /// An isolated node adds `isolation`.
+    /// An isolated node adds `isolation`, and a retired cluster `retirement`.
     pub name: &'static str,
     /// General advice for a failure. The detail may add specific steps. Commands are in backticks.
     pub remedy: &'static str,
@@ -76,11 +79,17 @@ pub struct Check {
     pub partitions: Vec<(TopicName, PartitionId)>,
     /// For `access`, the nodes that accept anonymous clients. For `quarantine`, the quarantined nodes.
     pub nodes: Vec<NodeId>,
+    /// Whether it concerns the groups, schedules or restored topics of applications. Maintenance does not wait for those.
+    pub is_of_applications: bool,
 }
 
 impl Check {
     /// More are counted in the detail only.
     pub const PARTITIONS_MAX: usize = 100;
+
+    fn of_applications(self) -> Self {
+        Self { is_of_applications: true, ..self }
+    }
 }
 
 /// All checks.
@@ -201,22 +210,25 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         partial(queues::check_queues(&inputs.routes, reports, |group, topic| {
             routes.topics.contains_key(topic)
                 && (group.as_str() == LETTERS_GROUP || admin.may_see_reader(viewer, group, topic))
-        })),
-        addresses::check_addresses(advertised, reports),
+        }))
+        .of_applications(),
+        addresses::check_addresses(advertised, &inputs.routes.kafka_addresses, reports),
         partial(retention::check_retention(routes, reports)),
         with_layout(redundancy::REDUNDANCY, &|layout| redundancy::check_redundancy(admin, layout, reports)),
         partial(limits::check_limits(routes, reports, admin.may_use_archive(viewer))),
         partial(links::check_links(reports)),
         partial(backlog::check_backlog(routes, reports, |group, topic| {
             admin.may_see_reader(viewer, group, topic)
-        })),
+        }))
+        .of_applications(),
         archive::check_archive(admin, routes, reports, admin.may_use_archive(viewer)),
         partial(commits::check_commits(routes, reports)),
         partial(fsync::check_fsync(reports)),
-        schedules::check_schedules(admin, routes),
+        schedules::check_schedules(admin, routes).of_applications(),
         with_layout(racks::RACKS, &|layout| racks::check_racks(admin, layout)),
         partial(restart::check_restart(reports)),
     ]);
+    checks.extend(routes.retirement.map(retirement::check_retirement));
     Health::of(checks)
 }
 
@@ -314,7 +326,7 @@ fn coordinators_without(core: &Core, led: impl Fn(&PartitionRoute) -> bool) -> O
 }
 
 fn check(Kind { name, remedy }: Kind, status: Status, detail: String) -> Check {
-    Check { name, remedy, status, detail, partitions: Vec::new(), nodes: Vec::new() }
+    Check { name, remedy, status, detail, partitions: Vec::new(), nodes: Vec::new(), is_of_applications: false }
 }
 
 fn check_partitions<'a>(
@@ -625,7 +637,7 @@ mod tests {
         let security = Some("authentication is off; TLS is off".to_owned());
         mixed.insert(NodeId(1), NodeReport { node: NodeId(1), security, ..reports[&NodeId(2)].clone() });
         let advertised =
-            |all: &[&str]| addresses::check_addresses((1..).map(NodeId).zip(all.iter().copied()), &reports);
+            |all: &[&str]| addresses::check_addresses((1..).map(NodeId).zip(all.iter().copied()), &BTreeMap::new(), &reports);
         for (check, status, expected) in [
             (
                 check_nodes(&[NodeId(2)], &[NodeId(2)].into(), &reports, &BTreeMap::new()),

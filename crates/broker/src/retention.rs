@@ -129,7 +129,7 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
         followers.note(queues.info.id, placed.replicas.len(), lost, replicas.iter().zip(lags));
         let mut memory = before.remove(&placed.shard).unwrap_or_default();
         match find_due(&queues.log.reader, &shard, &topic.resolved, &mut memory).await {
-            Ok(_) if topic.is_restoring => drop(queues.expired.lock().remove(&placed.shard)),
+            Ok(_) if topic.is_read_only() => drop(queues.expired.lock().remove(&placed.shard)),
             Ok(Some(records)) => due.push((topic, shard.clone(), records)),
             Ok(None) => maintain(&queues.log.reader, &shard, &topic.resolved),
             Err(error) => {
@@ -204,7 +204,9 @@ async fn delete(
     memory: &mut Memory,
     confirmation: &mut Confirmation<'_>,
 ) {
-    let Due { mut if_settled, forced, cause, now } = due;
+    let Due { if_settled, forced, cause, now } = due;
+    let limit = queues.retention_limit(topic, shard.id()).unwrap_or(Offset(u64::MAX));
+    let (mut if_settled, forced) = (if_settled.min(limit), forced.min(limit));
     memory.groups = check_groups(queues, shard, topic, memory.groups).await;
     match memory.groups {
         GroupsCheck::Missing => return,
@@ -317,7 +319,7 @@ async fn start_by_time(
         return Ok(expired.end);
     }
     match reader.offset_at(shard.id(), since).await {
-        Ok(found) => Ok(found.map_or(expired.end, |(offset, _)| offset)),
+        Ok(found) => Ok(found.map_or(expired.end, |(offset, _)| fetch::skipped_offsets(shard, offset).normalize(offset))),
         // An unreadable chunk must not stop retention.
         Err(error) if standing.log_start < standing.entries_start => {
             tracing::debug!(shard = %shard.id(), %error, "retention deletes only whole chunks in this round");

@@ -17,6 +17,7 @@ pub use error::RouteError;
 pub(crate) use kafka_configs::DEFAULT_PREFIX;
 pub use kafka_configs::KafkaConfigs;
 pub(crate) use table::log_name;
+pub(crate) use table::retired_failure;
 pub use table::{Healing, Node, PartitionRoute, Routes, TopicRoute};
 pub use topics::Topics;
 

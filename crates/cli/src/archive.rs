@@ -10,6 +10,7 @@ use crate::progress::EVERY;
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::Subcommand;
+use flotilla_client::Admin;
 use flotilla_client::admin::{ArchiveStatus, RestorePoint, VerifyReport};
 use flotilla_types::plural::counted;
 use flotilla_types::{Monotonic, TimestampMs, duration, format, position};
@@ -61,6 +62,8 @@ pub enum Command {
     /// Make a restored cluster or topic writable, and resume its retention
     Finish(restore::FinishArguments),
     /// Continue with a bucket that has lost the cluster's last objects, or that a copy of the cluster has used
+    ///
+    /// If archive.url was removed from all nodes, the command confirms that instead.
     Adopt {
         /// Do not prompt for confirmation
         #[arg(long)]
@@ -100,6 +103,7 @@ pub(crate) const STATUS: Shape = Shape {
         Column::new("verified_age", "age of that point"),
         Column::wide("held_points", "points from before a forced recovery, which do not expire"),
         Column::wide("warnings", "differences from the configuration that do not degrade health"),
+        Column::wide("retirement", "of a retired cluster, its last_point and successor_cluster_id"),
     ],
 };
 
@@ -124,7 +128,7 @@ pub(crate) const VERIFIED: Shape = Shape {
         Column::new("point.time", "time of the restore point"),
         Column::new("checked_shards", "number of partitions, coordinators and controllers that were checked"),
         Column::new("checked_chunks", "number of chunks that were checked"),
-        Column::new("checked_bytes", "size of those chunks and of the replayed log entries"),
+        Column::new("checked_bytes", "size of the replayed log entries, and of the chunks that were read completely"),
         Column::wide("problems", "missing and corrupt objects"),
     ],
 };
@@ -149,14 +153,15 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Finish(arguments) => restore::finish(session, arguments).await,
         Command::Adopt { yes, output } => {
             let (printer, admin) = (output.printer(&POINT)?, session.client().await?.admin());
-            if admin.archive_status().await?.url.is_some() {
+            let has_archive = admin.archive_status().await?.url.is_some();
+            if has_archive {
                 confirm(
                     "accept the loss of what the bucket lacks, and let the objects of any copy of this cluster expire",
                     yes,
                 )?;
             }
             admin.adopt_archive().await?;
-            flush(session, printer).await
+            if has_archive { flush(session, printer).await } else { Ok(()) }
         }
         Command::Release { point, yes, output } => {
             let (printer, admin) = (output.printer(&STATUS)?, session.client().await?.admin());
@@ -172,7 +177,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     }
 }
 
-fn print_status(session: &Session, printer: Printer, status: &ArchiveStatus) -> Result<(), Failed> {
+pub(crate) fn print_status(session: &Session, printer: Printer, status: &ArchiveStatus) -> Result<(), Failed> {
     let age =
         |time: TimestampMs| Duration::from_millis(session.clock.wall().saturating_sub(time).max(0) as u64);
     printer.one(json!({
@@ -187,12 +192,23 @@ fn print_status(session: &Session, printer: Printer, status: &ArchiveStatus) -> 
         "verified_age": status.last_verified.as_ref().and_then(|point| point.time).map(age).map(duration::format_age),
         "held_points": status.held_points,
         "warnings": status.warnings,
+        "retirement": status.retirement.as_ref().map(|retirement| json!({
+            "last_point": retirement.last_point, "successor_cluster_id": retirement.successor_cluster_id,
+        })),
     }))?;
     if printer.format == Output::Table {
         if status.url.is_none() {
             eprintln!("the cluster has no archive; set archive.url on every node");
         }
         status.problems.iter().chain(&status.warnings).for_each(|problem| warn(problem));
+        if let Some(retirement) = &status.retirement {
+            let next = match (&retirement.successor_cluster_id, retirement.last_point) {
+                (Some(successor), _) => format!("cluster {successor} has taken over"),
+                (None, Some(_)) => "run `flotilla-server failover` on each node of the other site".to_owned(),
+                (None, None) => "`flotilla cluster retire` waits for its last restore point".to_owned(),
+            };
+            eprintln!("the cluster is retired and read-only; {next}");
+        }
         for unfinished in &status.restores {
             eprintln!(
                 "{}; {}",
@@ -205,28 +221,40 @@ fn print_status(session: &Session, printer: Printer, status: &ArchiveStatus) -> 
 }
 
 async fn flush(session: &Session, printer: Printer) -> Result<(), Failed> {
-    let admin = session.client().await?.admin();
-    let (number, mut reporter) = (admin.flush_archive().await?, Reporter::new(session));
-    let mut failed_before = u32::MAX;
+    let status = await_point(session, &session.client().await?.admin()).await?;
+    printer.one(status.last_complete.as_ref().map(point_row).unwrap_or_default())
+}
+
+/// Requests a restore point, and waits until it is complete.
+pub(crate) async fn await_point(session: &Session, admin: &Admin) -> Result<ArchiveStatus, Failed> {
+    let number = admin.flush_archive().await?;
+    let progress = format!("waiting for a complete restore point from number {number} on");
+    let hint = "the cluster keeps trying; `flotilla archive status` shows the cause";
+    let is_written = |status: &ArchiveStatus| status.last_complete.as_ref().is_some_and(|point| point.number >= number);
+    await_status(session, admin, (&progress, hint), is_written).await
+}
+
+/// Polls the status until `is_done`, or until too many attempts to write a point have failed.
+pub(crate) async fn await_status(
+    session: &Session,
+    admin: &Admin,
+    (progress, hint): (&str, &str),
+    is_done: impl Fn(&ArchiveStatus) -> bool,
+) -> Result<ArchiveStatus, Failed> {
+    let (mut reporter, mut failed_before) = (Reporter::new(session), u32::MAX);
     loop {
         let status = admin.archive_status().await?;
-        if let Some(point) = status.last_complete.filter(|point| point.number >= number) {
+        if is_done(&status) {
             reporter.warn(&status.problems);
-            return printer.one(point_row(&point));
+            return Ok(status);
         }
         failed_before = failed_before.min(status.failed_attempts);
         if status.failed_attempts - failed_before >= ATTEMPTS_MAX {
             reporter.warn(&status.problems);
-            let failed = Failed::Unhealthy(format!(
-                "{ATTEMPTS_MAX} attempts to write a complete restore point have failed"
-            ));
-            return Err(failed
-                .hinted("the cluster keeps trying; `flotilla archive status` shows the cause".to_owned()));
+            let why = format!("{ATTEMPTS_MAX} attempts to write a complete restore point have failed");
+            return Err(Failed::Unhealthy(why).hinted(hint.to_owned()));
         }
-        reporter.report(
-            &format!("waiting for a complete restore point from number {number} on"),
-            &status.problems,
-        );
+        reporter.report(progress, &status.problems);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -249,6 +277,9 @@ async fn verify(session: &Session, printer: Printer, point: Option<u64>, full: b
     }))?;
     if printer.format == Output::Table {
         report.problems.iter().chain(&report.point.problems).for_each(|problem| warn(problem));
+        if !full && report.checked_chunks > 0 {
+            eprintln!("only the indexes of large chunks were read; pass --full to check their records");
+        }
     }
     let why = match (report.problems.len(), report.point.partial_shards) {
         (0, 0) => return Ok(()),

@@ -1,6 +1,6 @@
 //! `flotilla node`.
 
-use crate::args::{OutputArgument, node_id};
+use crate::args::{OutputArgument, node_id, positive_duration};
 use crate::confirm::{confirm, outdated};
 use crate::exit::Failed;
 use crate::move_progress::{self, MOVES, MoveOptions};
@@ -8,9 +8,11 @@ use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::{Args, Subcommand};
+use flotilla_client::Class;
 use flotilla_client::admin::NodeState;
 use flotilla_types::NodeId;
 use serde_json::json;
+use std::time::Duration;
 
 /// The number of shards that the error of `can-stop` describes.
 const REASONS_SHOWN: usize = 3;
@@ -29,7 +31,8 @@ const REMOVE_EXAMPLES: &str = "Examples:
 
 const CAN_STOP_EXAMPLES: &str = "Examples:
   # Wait until node 2 can be restarted
-  until flotilla node can-stop 2; do sleep 5; done";
+  flotilla node can-stop 2 --wait 10m";
+const CAN_STOP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `flotilla node`.
 #[derive(Debug, Subcommand)]
@@ -85,6 +88,9 @@ pub enum Command {
     CanStop {
         #[command(flatten)]
         nodes: Nodes,
+        /// Repeat the check every second for up to this time, until the nodes can stop
+        #[arg(long, value_name = "TIME", value_parser = positive_duration)]
+        wait: Option<Duration>,
         #[command(flatten)]
         output: OutputArgument,
     },
@@ -191,9 +197,17 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             }
             printer.one(options.finish(session, &format!("removing {}", nodes.names()), moves).await?)
         }
-        Command::CanStop { nodes, output } => {
+        Command::CanStop { nodes, wait, output } => {
             let printer = output.printer(&STOP_CHECK)?;
-            let check = session.client().await?.admin().check_stop(&nodes.ids()).await?;
+            let (admin, started) = (session.client().await?.admin(), session.clock.monotonic());
+            let check = loop {
+                let check = admin.check_stop(&nodes.ids()).await;
+                let is_final = check.as_ref().map_or_else(|error| error.class() == Class::Fatal, |check| check.can_stop);
+                if is_final || wait.is_none_or(|wait| session.clock.monotonic().since(started) >= wait) {
+                    break check?;
+                }
+                tokio::time::sleep(CAN_STOP_INTERVAL).await;
+            };
             printer.one(json!({
                 "node_ids": nodes.ids, "can_stop": check.can_stop, "shards": check.shards, "reasons": check.reasons,
             }))?;

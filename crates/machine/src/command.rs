@@ -5,6 +5,7 @@
 //! entry has the same bytes in every build that can read it. Two builds may then replicate side by side
 //! as long as only commands known to both are proposed (see [`crate::level`]).
 
+mod retired;
 mod round;
 
 pub use round::ROUND_BATCHES_MAX;
@@ -57,6 +58,12 @@ pub enum Command {
     /// Partition: make a checkpoint now, on quiet partitions where bytes alone would not.
     #[kind(3, BASE)]
     Checkpoint { now: TimestampMs },
+    /// Partition: later records may have been lost, so the next append skips the offsets that they can have had.
+    #[kind(19, V0_4)]
+    StartHistory {
+        /// For a partition without records, the time up to which it is known to have had none.
+        empty_since: TimestampMs,
+    },
     /// Any shard: compare the hash chain with the proposer's.
     #[kind(4, BASE)]
     Audit {

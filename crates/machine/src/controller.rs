@@ -21,6 +21,7 @@ mod recovery;
 mod replica_set;
 mod replica_sets;
 mod restore;
+mod retirement;
 mod schedules;
 pub mod schemas;
 mod settings;
@@ -47,6 +48,7 @@ pub(crate) use recovery::SKIPPED_INDEXES;
 pub use recovery::{DECLARED_LOST, placeholder_store};
 pub use replica_set::{Member, MemberState, MembershipReport, ReplicaSet};
 pub use restore::{RestoredCluster, TOPIC_RESTORE_PREFIX, topic_restore_setting};
+pub use retirement::Retirement;
 pub use schedules::{PutSchedule, Schedule, ScheduleDefinition, ScheduleProgress, schedules_max};
 pub use topics::{LABEL_VALUE_MAX, LABELS_MAX, NodeCounts, PARTITIONS_MAX, Topic};
 
@@ -102,6 +104,7 @@ pub struct Controller {
     schedules: Schedules,
     group_configs: GroupConfigs,
     queue_groups: QueueGroups,
+    retirement: Option<Retirement>,
     journal: Journal,
 }
 
@@ -343,6 +346,7 @@ impl Controller {
             schedules,
             group_configs,
             queue_groups,
+            retirement,
             ..
         } = self;
         match command {
@@ -417,6 +421,7 @@ impl Controller {
             }
             Command::AllocateProducerIds { count } => allocate(&mut head.next_producer, *count),
             Command::SetFeature { name, level } => features.set(name, *level, changes),
+            Command::SetRetirement(new) => Ok(retirement::set(retirement, *new, changes)),
             Command::SetSetting { name, value } => settings.set(name, value.as_deref(), changes),
             Command::CreateToken { id, principal, hash, expires_at, replaces, now } => {
                 let (id, hash, expires_at, replaces, now) = (*id, *hash, *expires_at, *replaces, *now);
@@ -527,11 +532,15 @@ impl Controller {
         self.access.quotas().rows(RowKind::QuotaEntry, out);
         self.access.password_generation_rows(out);
         self.topics.growth_rows(out);
+        out.extend(self.retirement.map(|retirement| row::row(RowKind::Retirement, &[], &retirement)));
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         match row.kind {
             RowKind::Controller => row.id_none().and_then(|()| row.value().map(|head| self.head = head)),
+            RowKind::Retirement => {
+                row.id_none().and_then(|()| row.value().map(|retirement| self.retirement = Some(retirement)))
+            }
             RowKind::Node => self.nodes.load(row),
             RowKind::Topic | RowKind::PlacedPartition | RowKind::TopicGrowth => self.topics.load(row),
             RowKind::PlacedCoordinator => self.coordinators.load(row),

@@ -74,7 +74,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(115..=116)) => FeatureLevel::COMPACTION,
         ([1, ..], Some(51..=55 | 117..=118)) => FeatureLevel::V0_2,
         ([1, ..], Some(56..=60 | 82 | 119..=121)) => FeatureLevel::V0_3,
-        ([1, ..], Some(3 | 61 | 122..=124)) => FeatureLevel::V0_4,
+        ([1, ..], Some(3 | 61..=62 | 122..=125)) => FeatureLevel::V0_4,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

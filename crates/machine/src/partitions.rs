@@ -1,4 +1,4 @@
-//! A partition: dense offsets, a start that only moves up, and checkpoints to purge the log to.
+//! A partition: ascending offsets, a start that only moves up, and checkpoints to purge the log to.
 //!
 //! An append is decided in this order: is it the producer's next batch ([`crate::producers`]), are its
 //! transaction open or confirmed (`transactions`), are its message ids new ([`crate::message_ids`]), would it
@@ -7,6 +7,7 @@
 
 mod checkpoints;
 mod chunks;
+mod history;
 mod refusal;
 mod seal;
 mod settings;
@@ -38,6 +39,7 @@ use chunks::Tier;
 use flotilla_types::{
     FeatureLevel, IndexRow, LogId, Mutant, Offset, ProducerEpoch, TimestampMs, WriteSet, planted,
 };
+use history::History;
 use timestamps::MaxTimestamp;
 
 /// Most expired batches of message ids that an append removes: more than it adds, and few enough that the end
@@ -58,6 +60,7 @@ pub struct Partition {
     time_resets: TimeResets,
     max_timestamp: MaxTimestamp,
     chunks: Chunks,
+    history: History,
     /// The feature level that the shard has adopted.
     level: FeatureLevel,
 }
@@ -108,7 +111,8 @@ impl Partition {
         if planted(Mutant::LsoIgnored) {
             return self.head.next_offset;
         }
-        self.transactions.first_offset().map_or(self.head.next_offset, |first| first.max(self.head.log_start))
+        let first = self.transactions.first_offset().map(|first| self.skipped().normalize(first));
+        first.map_or(self.head.next_offset, |first| first.max(self.head.log_start))
     }
 
     pub fn transactions(&self) -> &Transactions {
@@ -213,6 +217,7 @@ impl Partition {
             Command::TrimKeepingJobs { log_start, now } => Ok(self.trim_keeping_jobs(*log_start, *now)),
             Command::ResetTime { now } => Ok(self.reset_time(*now)),
             Command::Checkpoint { now } => Ok(self.checkpoint(at, *now)),
+            Command::StartHistory { empty_since } => Ok(self.start_history(*empty_since)),
             Command::Configure(settings) => Ok(self.configure(settings)),
             Command::EndTransaction(marker) => Ok(self.end_transaction(at, marker)),
             Command::Seal(seal) => Ok(self.seal(at.term, seal, Tier::Local)),
@@ -323,6 +328,7 @@ impl Partition {
 
     fn append_fresh(&mut self, at: LogId, position: u16, append: &Append, changes: &mut WriteSet) -> Outcome {
         let previous = (self.head.next_offset > Offset(0)).then_some(self.head.last_append_time);
+        self.skip_lost_offsets(changes);
         let row = IndexRow {
             base_offset: self.head.next_offset,
             log_index: at.index,
@@ -431,6 +437,10 @@ impl Partition {
         } else {
             self.queues.apply(&mut step, command)
         };
+        // A new or rewound group has the skipped offsets open.
+        if matches!(outcome, queue::Outcome::Configured { .. } | queue::Outcome::Moved { .. }) {
+            self.queues.close_skipped(&self.history.skipped, &mut ruled.changes);
+        }
         if let queue::Command::Park(park) = command {
             self.head.bytes_logged = self.head.bytes_logged.saturating_add(park.bytes());
             let before = |offset| self.checkpoints.newest(offset, None).map(|checkpoint| checkpoint.index);
@@ -474,7 +484,9 @@ impl Partition {
         let mut ruled = Ruled { changes, ..Ruled::unchanged(Outcome::Noop) };
         self.pass_time(now, &mut ruled.changes);
         self.message_ids.before_trim(self.head.log_start, keeps_ids, &mut ruled.changes);
+        let log_start = self.skipped().normalize(log_start);
         self.head.log_start = self.head.log_start.max(log_start);
+        self.history.trim(log_start, &mut ruled.changes);
         self.chunks.remove_range(Offset(0), log_start, &mut ruled.changes);
         ruled.outcome = Outcome::Trimmed { log_start: self.head.log_start };
         self.finish_command(&mut ruled);
@@ -606,6 +618,7 @@ impl Partition {
         self.chunks.remote_rows(out);
         self.queues.tracked_rows(out);
         self.queues.parking_rows(out);
+        self.history.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -636,6 +649,7 @@ impl Partition {
             | RowKind::QueueResident
             | RowKind::QueueKey
             | RowKind::QueueSettings => self.queues.load(row),
+            RowKind::History => self.history.load(row),
             RowKind::TimeResets => self.time_resets.load(row),
             RowKind::MaxTimestamp => self.max_timestamp.load(row),
             RowKind::SealPosition | RowKind::Chunk | RowKind::RemoteChunk => self.chunks.load(row),

@@ -52,6 +52,7 @@ pub(crate) use settings::settings_level_after;
 
 use crate::row::{self, RowKind};
 use flotilla_types::Term;
+use flotilla_types::skipped::SkippedOffsets;
 use flotilla_types::{
     FeatureLevel, GroupId, LogIndex, Mutant, Offset, ProducerId, TimestampMs, WriteSet, planted,
 };
@@ -355,6 +356,13 @@ impl Queues {
     /// more use.
     pub(crate) fn trim(&mut self, log_start: Offset, rows: usize, changes: &mut WriteSet) {
         self.update_all(changes, |queue, touched| queue.trim(log_start, rows, touched));
+    }
+
+    /// Closes the offsets that no record has, so that they are neither counted nor read.
+    pub(crate) fn close_skipped(&mut self, skipped: &SkippedOffsets, changes: &mut WriteSet) {
+        for range in &skipped.0 {
+            self.update_all(changes, |queue, touched| queue.close_unused(*range, touched));
+        }
     }
 
     /// Precedes a trim that deletes all jobs below `end`. With `is_counted`, the parked ones count as dropped.

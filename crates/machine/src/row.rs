@@ -53,6 +53,7 @@
 //! | 59 quota entry | principal, 0, client id | optional limits | by `ChangeQuota`, unless row 41 can represent the quota |
 //! | 60 password generation | mechanism, principal | a number that identifies the password across changes | by `PutPassword`, until the password is deleted |
 //! | 61 topic growth | topic id | earlier partition counts, each with the time until which it matters | by `GrowTopic`, until the topic is deleted |
+//! | 62 retirement | | remaining grace period, last restore point, successor | by `SetRetirement`, while the cluster is retired |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -90,6 +91,7 @@
 //! | 122 parked jobs | group | counters, first offset, version, ranges to delete | by `Park`, seeks and trims |
 //! | 123 resident job | group, 0, offset | fields of its record, its copy | by `Park`, until the job is settled or parked |
 //! | 124 waiting key | group, 0, hash of the key | | by `Park`, while the key's first parked job may be blocked |
+//! | 125 history | | time from which records may be lost, skipped ranges of offsets | by `StartHistory`, until a trim passes the ranges |
 
 use crate::encoding::{Field, Reader};
 use crate::outcome::Broken;
@@ -149,6 +151,7 @@ pub enum RowKind {
     QuotaEntry = 59,
     PasswordGeneration = 60,
     TopicGrowth = 61,
+    Retirement = 62,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -186,10 +189,11 @@ pub enum RowKind {
     QueueParking = 122,
     QueueResident = 123,
     QueueKey = 124,
+    History = 125,
 }
 
 impl RowKind {
-    const ALL: [Self; 86] = [
+    const ALL: [Self; 88] = [
         Self::Position,
         Self::Mark,
         Self::Level,
@@ -239,6 +243,7 @@ impl RowKind {
         Self::QuotaEntry,
         Self::PasswordGeneration,
         Self::TopicGrowth,
+        Self::Retirement,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,
@@ -276,6 +281,7 @@ impl RowKind {
         Self::QueueParking,
         Self::QueueResident,
         Self::QueueKey,
+        Self::History,
     ];
 }
 

@@ -36,6 +36,9 @@ pub enum ProposeError {
     /// The command requires a higher feature level than the cluster has.
     #[error(transparent)]
     LevelTooLow(LevelTooLow),
+    /// The node is [frozen](crate::Host::set_frozen), and the command changes application data.
+    #[error("the cluster is retired")]
+    Frozen,
 }
 
 impl ProposeError {

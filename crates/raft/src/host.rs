@@ -344,6 +344,11 @@ impl Host {
         self.shards.read().values().cloned().collect()
     }
 
+    /// A frozen node refuses to propose the commands that change application data.
+    pub fn set_frozen(&self, is_frozen: bool) {
+        self.links.is_frozen.store(is_frozen, std::sync::atomic::Ordering::Release);
+    }
+
     pub fn shard_count(&self) -> usize {
         self.shards.read().len()
     }

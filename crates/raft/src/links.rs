@@ -19,7 +19,7 @@ use flotilla_types::{Clock, FeatureLevel, Monotonic, NodeId, Random, ShardId};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
@@ -41,6 +41,7 @@ pub(crate) struct Links {
     /// Requests without an answer yet. Bounded by the callers: each shard has a bounded pipeline per replica.
     waiting: Mutex<HashMap<u64, Asked>>,
     pub spaces: Mutex<Spaces>,
+    pub is_frozen: AtomicBool,
     pub claims: Mutex<Claims>,
     pub detector: Mutex<Detector>,
     pub support: Arc<Support>,
@@ -129,6 +130,7 @@ impl Links {
             gathering: Gathering::default(),
             waiting: Mutex::default(),
             spaces: Mutex::default(),
+            is_frozen: AtomicBool::new(false),
             up: Notify::new(),
             clock,
             // A random start: answers to requests of an earlier run of this process must not match.

@@ -237,6 +237,7 @@ pub(crate) fn progress_of(machine: &machine::Shard) -> Progress {
         progress.log_start = partition.log_start();
         progress.entries_start = partition.entries_start();
         progress.compacted_end = partition.compacted_end();
+        progress.skipped_end = partition.skipped().end();
     }
     progress
 }

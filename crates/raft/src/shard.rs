@@ -96,16 +96,22 @@ impl Shard {
     /// Queues a command. Commands of one shard are applied in the order of these calls. A command that cannot
     /// keep its place, because the leader lost and regained its majority, is refused.
     pub fn propose(&self, command: Command, payload: Bytes) -> Proposal {
-        self.offer(Data::new(command.encode(), payload))
+        self.offer(Data::new(command.encode(), payload), command.changes_application_data())
     }
 
     /// As [`Shard::propose`]. Also notes in `journey` when the command passes each stage on this node.
     pub fn propose_on(&self, journey: Arc<Journey>, command: Command, payload: Bytes) -> Proposal {
         journey.pass(Stage::Proposed, self.replica.clock.monotonic());
-        self.offer(Data { journey: Some(journey), ..Data::new(command.encode(), payload) })
+        let data = Data { journey: Some(journey), ..Data::new(command.encode(), payload) };
+        self.offer(data, command.changes_application_data())
     }
 
-    pub(crate) fn offer(&self, data: Data) -> Proposal {
+    /// Whether a proposal has no outcome yet.
+    pub fn has_proposals(&self) -> bool {
+        !self.gate.lock().is_empty()
+    }
+
+    pub(crate) fn offer(&self, data: Data, changes_application_data: bool) -> Proposal {
         let (caller, proposal) = ReplySender::new();
         if let Some(refusal) = self.refusal() {
             caller.answer(Err(refusal));
@@ -128,7 +134,10 @@ impl Shard {
         // openraft would reject the command, because nothing has renewed its lease.
         let was_idle = self.replica.touch() >= self.links.config.election_max();
         let mut gate = self.gate.lock();
-        if gate.is_open() && !gate.is_blocked() && !((was_idle || self.is_quiesced()) && self.leads()) {
+        // Under the lock, so that `has_proposals` sees every such command that precedes the freeze.
+        if changes_application_data && self.links.is_frozen.load(Ordering::Acquire) {
+            waiting.caller.answer(Err(ProposeError::Frozen));
+        } else if gate.is_open() && !gate.is_blocked() && !((was_idle || self.is_quiesced()) && self.leads()) {
             self.submit_in_round(gate, waiting);
         } else if gate.waiting() < self.links.config.proposals_max {
             let is_blocked = gate.is_blocked();

@@ -49,6 +49,8 @@ pub struct Progress {
     pub entries_start: Offset,
     /// Compaction may have removed records below this offset.
     pub compacted_end: Offset,
+    /// The end of the last range of skipped offsets.
+    pub skipped_end: Offset,
     /// The hash chain after the last entry.
     pub chain: u128,
 }

@@ -6,6 +6,7 @@ use crate::node::{Node, ReadConfig, StartError, Startup, restore};
 use crate::output;
 use crate::reload;
 use crate::shutdown::Signals;
+use crate::systemd;
 use crate::telemetry::{Levels, escape};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use flotilla_broker::store::Identity;
@@ -50,7 +51,7 @@ pub struct Arguments {
     pub task: Option<Task>,
 }
 
-/// An offline task.
+/// A task that precedes or replaces the start of a node.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Task {
     /// Restore a cluster from its archive into the empty data directory of one node
@@ -59,10 +60,38 @@ pub enum Task {
         #[command(flatten)]
         options: restore::Options,
 
-        /// Override a setting, for example --set archive.region=eu-west-1 (repeatable)
-        #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
-        settings: Vec<(String, String)>,
+        /// Overrides of the configuration.
+        #[command(flatten)]
+        overrides: TaskOverrides,
     },
+    /// Update this node's copy of another site's cluster (exit code 1 unless the copy is current)
+    Standby {
+        /// What to follow.
+        #[command(flatten)]
+        options: restore::standby::Options,
+
+        /// Overrides of the configuration.
+        #[command(flatten)]
+        overrides: TaskOverrides,
+    },
+    /// Take over from another site's cluster, and run the node; use it on every node of this site, the standby's first
+    Failover {
+        /// What to take over from.
+        #[command(flatten)]
+        options: restore::failover::Options,
+
+        /// Overrides of the configuration.
+        #[command(flatten)]
+        overrides: TaskOverrides,
+    },
+}
+
+/// The settings that follow the name of a task.
+#[derive(Clone, Debug, clap::Args)]
+pub struct TaskOverrides {
+    /// Override a setting, for example --set archive.region=eu-west-1 (repeatable)
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
+    settings: Vec<(String, String)>,
 }
 
 impl Arguments {
@@ -97,15 +126,22 @@ pub fn run(arguments: Arguments) -> u8 {
     code
 }
 
-fn execute(arguments: Arguments) -> u8 {
+fn execute(mut arguments: Arguments) -> u8 {
     for name in ignored_variables(environment()) {
         report(&format!(
             "ignoring {name}, which is not a setting (see deploy/config/node.toml; \
              separate table and key with __)"
         ));
     }
-    if let Some(Task::Restore { options, settings }) = &arguments.task {
-        return run_restore(&arguments, options, settings);
+    let mut levels = None;
+    if let Some(task) = arguments.task.take() {
+        let (Task::Restore { overrides, .. } | Task::Standby { overrides, .. } | Task::Failover { overrides, .. }) = &task;
+        arguments.settings.extend(overrides.settings.iter().cloned());
+        match run_task(&arguments, &task) {
+            Ok(started) if matches!(&task, Task::Failover { options, .. } if !options.no_start) => levels = Some(started),
+            Ok(_) => return exit::CLEAN,
+            Err(code) => return code,
+        }
     }
     let (config, temporary) = match settings(&arguments) {
         Ok(settings) => settings,
@@ -128,7 +164,11 @@ fn execute(arguments: Arguments) -> u8 {
         }
         return exit::CLEAN;
     }
-    let levels = match crate::telemetry::start(&config.log) {
+    let started = match levels {
+        Some(levels) => levels.set(&config.log.level).map(|()| levels),
+        None => crate::telemetry::start(&config.log),
+    };
+    let levels = match started {
         Ok(levels) => levels,
         Err(why) => return refused(&why, exit::USAGE),
     };
@@ -153,35 +193,33 @@ fn execute(arguments: Arguments) -> u8 {
     }
 }
 
-fn run_restore(arguments: &Arguments, options: &restore::Options, settings: &[(String, String)]) -> u8 {
+/// Returns the handle of the log, or the exit code of a failure.
+fn run_task(arguments: &Arguments, task: &Task) -> Result<Levels, u8> {
     if arguments.dev || arguments.check_config || arguments.init.is_some() {
-        return refused("restore cannot be combined with --dev, --init or --check-config", exit::USAGE);
+        let why = "restore, standby and failover cannot be combined with --dev, --init or --check-config";
+        return Err(refused(why, exit::USAGE));
     }
-    let set = arguments.settings.iter().chain(settings).cloned().collect();
-    let overrides = Overrides { set, data_dir: arguments.data_dir.clone() };
-    let config = match load(arguments.config.as_deref(), environment(), &overrides) {
-        Ok(config) => config,
-        Err(error) => return refused(&error.to_string(), exit::USAGE),
-    };
+    let overrides = Overrides { set: arguments.settings.clone(), data_dir: arguments.data_dir.clone() };
+    let config = load(arguments.config.as_deref(), environment(), &overrides)
+        .map_err(|error| refused(&error.to_string(), exit::USAGE))?;
     // The command reports its own progress, so by default it logs only warnings.
     let mut log = config.log.clone();
     if log.level == Config::default().log.level {
         "warn".clone_into(&mut log.level);
     }
-    if let Err(why) = crate::telemetry::start(&log) {
-        return refused(&why, exit::USAGE);
-    }
+    let levels = crate::telemetry::start(&log).map_err(|why| refused(&why, exit::USAGE))?;
     exit::on_panic();
-    let runtime = match client_runtime() {
-        Ok(runtime) => runtime,
-        Err(error) => return refused(&format!("cannot start: {error}"), exit::FAILED),
+    let runtime = client_runtime().map_err(|error| refused(&format!("cannot start: {error}"), exit::FAILED))?;
+    let result = match task {
+        Task::Restore { options, .. } => runtime.block_on(restore::run(config, options)),
+        Task::Standby { options, .. } => runtime.block_on(restore::standby::run(config, options)),
+        Task::Failover { options, .. } => runtime.block_on(restore::failover::run(config, options)),
     };
-    let result = runtime.block_on(restore::run(config, options));
     runtime.shutdown_background();
     match result {
-        Ok(()) => exit::CLEAN,
-        Err(restore::Error::Usage(why)) => refused(&why, exit::USAGE),
-        Err(restore::Error::Failed(why)) => refused(&why, exit::FAILED),
+        Ok(()) => Ok(levels),
+        Err(restore::Error::Usage(why)) => Err(refused(&why, exit::USAGE)),
+        Err(restore::Error::Failed(why)) => Err(refused(&why, exit::FAILED)),
     }
 }
 
@@ -206,6 +244,7 @@ fn environment() -> impl Iterator<Item = (String, String)> {
 fn settings(arguments: &Arguments) -> Result<(Config, Option<PathBuf>), LoadError> {
     let overrides = Overrides { set: arguments.settings.clone(), data_dir: arguments.data_dir.clone() };
     let mut config = load(arguments.config.as_deref(), environment(), &overrides)?;
+    restore::site::apply(&mut config);
     let mut temporary = None;
     if arguments.dev {
         // Wherever it was given.
@@ -277,6 +316,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
     };
     let scheme = if config.tls.is_on() { "https" } else { "http" };
     let mut is_restart = false;
+    systemd::notify_started_soon();
     let (node, name) = loop {
         let mut node = tokio::select! {
             started = Node::start(config.clone(), startup) => match started {
@@ -292,6 +332,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
                 return refused(&format!("received {name} during startup"), code);
             }
         };
+        systemd::notify_started();
         node.check_restarts(config.clone(), Arc::clone(&read));
         if arguments.dev {
             announce(&node, scheme, &config);
@@ -347,7 +388,8 @@ fn refused(why: &str, code: u8) -> u8 {
 fn report(message: &str) {
     const MAX_BYTES: usize = 4096;
     let message = flotilla_types::text::abbreviate(message, MAX_BYTES);
-    output::diagnostic(&format!("flotilla-server: {}", escape(&message, usize::MAX)));
+    let priority = systemd::priority_prefix(tracing::Level::ERROR);
+    output::diagnostic(&format!("{priority}flotilla-server: {}", escape(&message, usize::MAX)));
 }
 
 #[cfg(test)]
@@ -369,8 +411,8 @@ mod tests {
     fn restore_takes_settings_before_and_after_its_name() {
         let line = "flotilla-server --set a=1 restore --config n.toml --from file:///a --set b=2 --at -1h";
         let parsed = Arguments::try_parse_from(line.split(' ')).unwrap();
-        let Some(Task::Restore { options, settings }) = parsed.task else { panic!("{line}") };
-        assert_eq!((parsed.config, parsed.settings.len(), settings.len()), (Some("n.toml".into()), 1, 1));
+        let Some(Task::Restore { options, overrides }) = parsed.task else { panic!("{line}") };
+        assert_eq!((parsed.config, parsed.settings.len(), overrides.settings.len()), (Some("n.toml".into()), 1, 1));
         assert!(options.at.is_some());
     }
 

@@ -39,6 +39,7 @@ pub mod permissions;
 pub mod reload;
 mod resources;
 pub mod shutdown;
+mod systemd;
 pub mod telemetry;
 #[cfg(test)]
 mod testing;

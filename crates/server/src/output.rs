@@ -2,12 +2,15 @@
 
 mod buffer;
 
+use crate::systemd::priority_prefix;
 use buffer::Buffer;
 use prometheus_client::metrics::counter::Counter;
 use std::io::{self, Write};
 use std::sync::{LazyLock, Once, OnceLock};
 use std::thread::Builder;
 use std::time::Duration;
+use tracing::{Level, Metadata};
+use tracing_subscriber::fmt::MakeWriter;
 
 const BUFFER_BYTES: usize = 4 << 20;
 /// Short, because the other threads keep running between a fatal error and the exit.
@@ -17,11 +20,23 @@ static STDERR: LazyLock<Buffer> = LazyLock::new(|| Buffer::new(BUFFER_BYTES));
 static NOTICE: OnceLock<fn(u64) -> String> = OnceLock::new();
 
 /// The log's writer. Each write is one line, which is buffered or dropped as a whole.
-pub(crate) struct LogWriter;
+pub(crate) struct LogWriter(pub Level);
+
+impl MakeWriter<'_> for LogWriter {
+    type Writer = Self;
+
+    fn make_writer(&self) -> Self {
+        Self(self.0)
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Self {
+        Self(*event.level())
+    }
+}
 
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        push(line.to_vec());
+        push([priority_prefix(self.0).as_bytes(), line].concat());
         Ok(line.len())
     }
 

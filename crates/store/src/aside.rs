@@ -4,6 +4,8 @@
 //! partial store is never opened. The identity moves last, so that the owner is known until the end. The new store's
 //! identity is written only after that.
 
+pub use crate::directory::RETIRED_PREFIX;
+
 use crate::config::Config;
 use crate::database::{self, Access};
 use crate::directory::{self, ASIDE_PREFIX, Directory, STORE_FILES, io_error};
@@ -73,6 +75,35 @@ impl Replaceable {
     /// arguments continues. Returns false, and changes nothing, if that store already exists.
     pub fn replace(&self, store: StoreId, time: TimestampMs) -> Result<bool, OpenError> {
         self.replace_in_steps(store, time, &mut || Ok(()))
+    }
+
+    /// Empties the directory for another cluster, and returns where its files are now. After a crash, a call continues.
+    pub fn retire(&self) -> Result<PathBuf, OpenError> {
+        let root = self.directory.root();
+        let aside = root.join(format!("{RETIRED_PREFIX}{}", self.expected.cluster));
+        if !directory::exists(&aside)? {
+            directory::create_directory(&aside)?;
+        }
+        let mut others = Vec::new();
+        for file in fs::read_dir(root).map_err(io_error("list", root))? {
+            let name = file.map_err(io_error("list", root))?.file_name().to_string_lossy().into_owned();
+            let is_of_cluster = ["healing", "heal-cooldown", "restoring", "restored", "savepoint", "rollback", "site"].contains(&name.as_str())
+                || name.starts_with("damaged-log-")
+                || name.starts_with(ASIDE_PREFIX);
+            if is_of_cluster {
+                others.push(name);
+            } else if name == "ballast" || name.ends_with(".new") {
+                fs::remove_file(root.join(&name)).map_err(io_error("remove", root))?;
+            }
+        }
+        let (marker, rest) = STORE_FILES.split_at(1);
+        for name in marker.iter().copied().chain(others.iter().map(String::as_str)).chain(rest.iter().copied()) {
+            if directory::exists(&root.join(name))? {
+                directory::rename_durably(&root.join(name), &aside.join(name))?;
+                directory::sync_directory(root)?;
+            }
+        }
+        Ok(aside)
     }
 
     /// Tests fail `before_step` to simulate a crash.

@@ -29,6 +29,8 @@ pub(crate) const DIRECTORY_MODE: u32 = 0o700;
 pub(crate) const FILE_MODE: u32 = 0o600;
 /// Followed by a Unix time in milliseconds.
 pub(crate) const ASIDE_PREFIX: &str = "quarantined-";
+/// Followed by the id of a cluster that another one has replaced.
+pub const RETIRED_PREFIX: &str = "retired-";
 /// The files of one store, in the order in which they are moved [`aside`](crate::aside).
 pub(crate) const STORE_FILES: [&str; 14] = [
     "marker",
@@ -47,8 +49,9 @@ pub(crate) const STORE_FILES: [&str; 14] = [
     "identity",
 ];
 /// The files that stay when the store is replaced. A new file system has a `lost+found`.
-const DISK_FILES: [&str; 9] = [
+const DISK_FILES: [&str; 10] = [
     "lock",
+    "site",
     "healing",
     "heal-cooldown",
     "restoring",
@@ -230,6 +233,7 @@ fn foreign_file(root: &Path) -> Result<Option<String>, OpenError> {
             || DISK_FILES.contains(&name.as_str())
             || name.starts_with("damaged-log-")
             || name.starts_with(ASIDE_PREFIX)
+            || name.starts_with(RETIRED_PREFIX)
             || Path::new(&name).extension().is_some_and(|extension| extension == "new");
         if !ours {
             return Ok(Some(name));

@@ -57,6 +57,7 @@ pub mod scram;
 pub mod selector;
 pub mod share;
 pub mod shell;
+pub mod skipped;
 pub mod stored;
 pub mod text;
 pub mod time;

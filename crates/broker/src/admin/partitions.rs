@@ -9,6 +9,7 @@ use crate::core::control::shard_state::StateDto;
 use crate::forward::{Component, RequestError};
 use crate::membership::leaders::{PreferLeader, TransferLeadership};
 use crate::routes::{Healing, PartitionRoute, Routes, TopicRoute};
+use flotilla_types::skipped::SkippedOffsets;
 use flotilla_types::{LogIndex, NodeId, Offset, PartitionId, Permission, Resource, ShardId, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
@@ -44,6 +45,8 @@ pub struct PartitionState {
     pub compaction: Option<Compacted>,
     /// The offset after the last record that is only in the archive.
     pub remote_end: Option<Offset>,
+    /// The offsets that it has skipped after a restore or a forced recovery.
+    pub skipped: SkippedOffsets,
     /// Whether the leader (or a replica) answered; if not, offsets and lags are 0.
     pub known: bool,
 }
@@ -341,6 +344,7 @@ fn unknown_state(topic: &TopicName, partition: PartitionId, placed: &PartitionRo
         size_bytes: 0,
         compaction: None,
         remote_end: None,
+        skipped: SkippedOffsets::default(),
         known: false,
     }
 }
@@ -389,6 +393,7 @@ impl StateDto {
             size_bytes: self.size_bytes,
             compaction: self.compaction,
             remote_end: self.remote_end,
+            skipped: self.skipped.clone(),
             known: true,
         }
     }

@@ -4,7 +4,7 @@ use super::findings::{VERIFICATION, Verification};
 use super::identity::{CONFLICT, FindObjects, Witness};
 use super::piece::PackId;
 use super::state::{self, Progress};
-use super::{Archiver, Error, point};
+use super::{Archiver, Error, point, setting};
 use crate::core::control::reports::GetReport;
 use crate::core::control::{self, ControllerLeader, ShardLeader};
 use crate::core::objects::{Objects, chunk_key};
@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-/// Adopts the bucket whatever it has lost, and whichever cluster has written to it last.
+/// Adopts the bucket whatever it has lost, and whichever cluster has written to it last. Without a bucket, it confirms
+/// that the archive was removed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AdoptArchive;
 
@@ -25,6 +26,10 @@ declare_request! {
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |_| Retry::InDoubt,
     handle: |_, archiver: &Archiver| -> LogIndex {
+        if archiver.core.objects.is_none() {
+            archiver.update(&state::PROGRESS, |progress| progress.is_removal_confirmed = true).await?;
+            return Ok(archiver.core.version());
+        }
         archiver.record_url(true).await?;
         archiver.cluster_objects()?.delete(&[CONFLICT.to_owned()]).await.map_err(Error::from)?;
         archiver.point_requested.notify_one();
@@ -43,7 +48,9 @@ declare_request! {
 
 impl Archiver {
     pub async fn adopt(&self) -> Result<(), Error> {
-        self.objects()?;
+        if self.core.read_controller(state::url)?.is_none() {
+            self.objects()?;
+        }
         self.core.require_level(FeatureLevel::V0_2).map_err(control::Error::remote)?;
         Ok(self.call(AdoptArchive).await.map(drop)?)
     }
@@ -91,14 +98,14 @@ impl Archiver {
             return Err(error);
         }
         self.agree_on_retention().await?;
-        self.update(VERIFICATION, Verification::restart).await?;
+        self.update(&VERIFICATION, Verification::restart).await?;
         let (since, anchor) = (core.clock.wall(), Some(anchor));
         let restart = |progress: &mut Progress| {
             *progress =
                 Progress { since, last: progress.last.take(), anchor, adopted_after, ..Progress::default() };
         };
-        self.update(state::PROGRESS, restart).await?;
-        state::set(core, state::URL, Some(objects.url().to_owned())).await?;
+        self.update(&state::PROGRESS, restart).await?;
+        setting::set(core, state::URL, Some(objects.url().to_owned())).await?;
         tracing::info!(url = objects.url(), "the cluster archives to this URL from now on");
         // The other nodes refuse to upload until they have the settings.
         core.spread(core.version()).await;

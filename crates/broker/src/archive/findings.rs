@@ -7,6 +7,7 @@
 //! a chunk is permanently lost, because nothing would expire otherwise. The controller stores 40 findings each for packs and
 //! chunks; after more, it reads all chunks once those are repaired.
 
+use super::setting::Setting;
 use super::point::{Point, ShardBackup};
 use super::verify::{Checked, Depth, SHARDS_AT_ONCE};
 use super::{Archiver, Error, PointSummary, state};
@@ -19,7 +20,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-pub(super) const VERIFICATION: &str = "archive.verification";
+pub(super) const VERIFICATION: Setting<Verification> = Setting::new("archive.verification");
 /// The stored findings of each kind, and the length of their messages. Together they fit in a setting.
 const FINDINGS_MAX: usize = 40;
 const MESSAGE_MAX_BYTES: usize = 600;
@@ -86,7 +87,7 @@ impl Finding {
 
 impl Verification {
     pub fn of(controller: &Controller) -> Self {
-        state::read(controller, VERIFICATION).unwrap_or_default()
+        VERIFICATION.get_or_default(controller)
     }
 
     /// Whether a chain may have a damaged piece.
@@ -198,7 +199,7 @@ impl Archiver {
             prepare(verification);
             added = verification.add(result, point);
         };
-        self.update(VERIFICATION, update).await?;
+        self.update(&VERIFICATION, update).await?;
         if added > 0 {
             self.core.metrics.archive_errors.inc_by(added as u64);
             self.point_requested.notify_one();
@@ -236,7 +237,7 @@ impl Archiver {
                     tracing::warn!(point = number, %error, "cannot verify a restore point");
                     self.core.metrics.archive_errors.inc();
                     self.report_unreadable(number, &error).await;
-                    self.update(VERIFICATION, |of: &mut Verification| of.error = Some(error.to_string()))
+                    self.update(&VERIFICATION, |of: &mut Verification| of.error = Some(error.to_string()))
                         .await
                         .ok();
                 }

@@ -23,6 +23,9 @@ declare_request! {
     handle: |_, archiver: &Archiver| -> u64 {
         let term = archiver.core.confirmed_controller().await?.leadership().term;
         let objects = archiver.objects()?;
+        if let Some(point) = archiver.last_point() {
+            return Ok(point);
+        }
         // Until this leader has written a point, the next one may have an earlier leader's cut.
         let is_first = archiver.written_in.load(Ordering::SeqCst) != term.get();
         let writing = archiver.writing.load(Ordering::SeqCst);

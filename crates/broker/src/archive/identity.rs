@@ -12,6 +12,7 @@
 
 use super::piece::PackId;
 use super::point::{self, Point};
+use super::setting::Setting;
 use super::state::{self, Progress};
 use super::{Archiver, Error};
 use crate::core::gather::NodeFailure;
@@ -22,7 +23,7 @@ use futures::future::try_join_all;
 use std::time::Duration;
 
 /// The setting with the ids of the last points that the controller's leaders have tried to write.
-const ANNOUNCED: &str = "archive.announced";
+pub(super) const ANNOUNCED: Setting<Vec<u64>> = Setting::new("archive.announced");
 const ANNOUNCED_MAX: usize = 8;
 /// The object that a cluster writes when a copy of it has taken over the archive. No cluster deletes while it exists.
 pub(super) const CONFLICT: &str = "conflict";
@@ -118,7 +119,7 @@ impl Archiver {
     }
 
     fn is_own(&self, point: &Point) -> Result<bool, Error> {
-        let announced: Vec<u64> = self.setting(ANNOUNCED)?;
+        let announced: Vec<u64> = self.setting(&ANNOUNCED)?;
         // A forced recovery of the controller can lose the announcements.
         let applied = self.core.shard(ShardId::CONTROLLER).and_then(|shard| shard.progress().applied);
         let precedes_recovery = (point.shards.get(&ShardId::CONTROLLER).zip(applied))
@@ -133,7 +134,7 @@ impl Archiver {
             ids.extend(point.id);
             ids.drain(..ids.len().saturating_sub(ANNOUNCED_MAX));
         };
-        Ok(self.update(ANNOUNCED, add).await?)
+        Ok(self.update(&ANNOUNCED, add).await?)
     }
 
     /// Succeeds if another node finds the objects, which proves that they outlast this node's machine.

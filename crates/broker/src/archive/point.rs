@@ -12,6 +12,7 @@ use flotilla_types::{
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(super) const DIRECTORY: &str = "points";
@@ -43,6 +44,9 @@ pub(super) struct Point {
     /// The cluster from which the writer was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<ClusterId>,
+    /// The writer's `archive.interval`. Absent in the points of releases up to 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interval_ms: Option<u64>,
     /// The backups with a lost piece, which a restore has removed from `shards`.
     #[serde(skip)]
     pub damaged: BTreeMap<ShardId, ShardBackup>,
@@ -98,6 +102,11 @@ impl ShardBackup {
     pub fn spans(&self, point: u64) -> bool {
         (self.first_point..=self.head.pack.point).contains(&point)
     }
+}
+
+/// The age from which a complete point is late. It allows for an election and for one missed point.
+pub fn late_after(interval: Duration) -> Duration {
+    2 * interval + Duration::from_secs(30)
 }
 
 /// What an operator needs to select a restore point.
@@ -204,7 +213,7 @@ impl Point {
 
     /// Stores the point unless its number has other content, which fences an outdated leader.
     pub async fn create(&self, objects: &Objects) -> Result<(), BucketError> {
-        let json = super::state::encode(self);
+        let json = super::setting::encode(self);
         let text = checksum_line(json.as_bytes()) + &json;
         let (key, content) =
             (key(self.number), Bytes::from(compression::compress(Compression::Zstd, text.as_bytes())));

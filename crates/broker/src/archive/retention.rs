@@ -3,6 +3,7 @@
 //! The newest complete point never expires, and the point of an unfinished topic restore is pinned. A forced recovery does
 //! not continue a shard from the bucket, because it must work while the bucket is down.
 
+use super::setting::Setting;
 use super::point::{self, Point};
 use super::{Archiver, Error, state};
 use crate::config::ArchiveConfig;
@@ -17,9 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The setting with the retention at the last sweep, in milliseconds.
-const RETENTION: &str = "archive.retention_ms";
+pub(super) const RETENTION: Setting<u64> = Setting::new("archive.retention_ms");
 /// The setting with the numbers of the points that are kept until an operator releases them.
-const HELD: &str = "archive.held";
+pub(super) const HELD: Setting<BTreeSet<u64>> = Setting::new("archive.held");
 /// A recovery must not depend on the bucket, so its plan waits only this long.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most topics that the notes of a plan name.
@@ -35,19 +36,19 @@ declare_request! {
     retry: |_| Retry::Safe,
     handle: |request, archiver: &Archiver| -> LogIndex {
         archiver.core.confirmed_controller().await?;
-        archiver.update(HELD, |held: &mut BTreeSet<u64>| held.retain(|point| *point != request.point)).await?;
+        archiver.update(&HELD, |held: &mut BTreeSet<u64>| held.retain(|point| *point != request.point)).await?;
         Ok(archiver.core.version())
     }
 }
 
 pub(super) fn held_points(controller: &Controller) -> BTreeSet<u64> {
-    state::read(controller, HELD).unwrap_or_default()
+    HELD.get_or_default(controller)
 }
 
 /// The longest `archive.retention` of all members. One that has not reported its own counts with the last result.
 pub(super) fn of_cluster(controller: &Controller, reports: &BTreeMap<NodeId, NodeReport>) -> Duration {
     let last =
-        state::read(controller, RETENTION).map_or(ArchiveConfig::default().retention, Duration::from_millis);
+        RETENTION.get(controller).ok().flatten().map_or(ArchiveConfig::default().retention, Duration::from_millis);
     let of_node = |node| {
         reports.get(node).and_then(|report| report.archive_retention_ms).map_or(last, Duration::from_millis)
     };
@@ -62,7 +63,7 @@ fn last_point_of(newest: &Point, shards: impl Iterator<Item = ShardId>) -> Optio
 impl Archiver {
     /// The cluster's retention at the last sweep, or this node's if that is longer.
     pub(super) fn retention(&self) -> Duration {
-        Duration::from_millis(self.setting(RETENTION).unwrap_or(0)).max(self.core.config.archive.retention)
+        Duration::from_millis(self.setting(&RETENTION).unwrap_or(0)).max(self.core.config.archive.retention)
     }
 
     /// Queries the nodes, and records the cluster's retention.
@@ -70,7 +71,7 @@ impl Archiver {
         let (core, request) = (&self.core, GetReport { shards: Some(BTreeSet::new()) });
         let (reports, _) = core.gather_all(&**core, core.peers.timeout, request).await.partial();
         let retention = core.read_controller(|controller| of_cluster(controller, &reports))?;
-        self.update(RETENTION, |ms: &mut u64| *ms = retention.as_millis() as u64).await?;
+        self.update(&RETENTION, |ms: &mut u64| *ms = retention.as_millis() as u64).await?;
         Ok(retention)
     }
 
@@ -80,7 +81,7 @@ impl Archiver {
         let forced = point.shards.keys().copied().filter(|shard| era(previous, *shard) < era(point, *shard));
         let Some(number) = last_point_of(previous, forced) else { return Ok(()) };
         tracing::warn!(point = number, "keeping the last restore point from before a forced recovery");
-        Ok(self.update(HELD, |held: &mut BTreeSet<u64>| held.extend([number])).await?)
+        Ok(self.update(&HELD, |held: &mut BTreeSet<u64>| held.extend([number])).await?)
     }
 
     pub async fn release_point(&self, point: u64) -> Result<(), Error> {

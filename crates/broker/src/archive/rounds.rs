@@ -39,17 +39,27 @@ impl Archiver {
                 (previous, due) = (None, started.plus(CHECK_INTERVAL));
                 continue;
             };
-            if started < due {
+            if started < due || self.last_point().is_some() {
                 continue;
             }
             let known = previous.take().filter(|(of, _)| *of == term).map(|(_, point)| point);
             let mut has_failed = false;
-            let result = Box::pin(self.round(known, &mut has_failed)).await;
+            let resumes = *self.retirement_turn.lock().await;
+            let (is_last, mut result) = match Box::pin(self.prepare_last_point()).await {
+                Ok(is_last) => (is_last, Box::pin(self.round(known, &mut has_failed)).await),
+                Err(error) => (false, Err(error)),
+            };
             self.writing.store(0, Ordering::SeqCst);
             if result.is_ok() {
                 self.written_in.store(term.get(), Ordering::SeqCst);
             }
             self.record(&result, has_failed).await;
+            if let Some(point) = result.as_ref().ok().filter(|point| is_last && point.partial.is_empty())
+                && let Err(error) = Box::pin(self.record_last_point(point.number, resumes)).await
+            {
+                result = Err(error);
+                self.record(&result, true).await;
+            }
             if let Some(point) = result.as_ref().ok().filter(|point| point.partial.is_empty()) {
                 let is_awaited = point.number < self.awaited.load(Ordering::SeqCst);
                 (due, backoff) = (if is_awaited { started } else { started.plus(interval) }, BACKOFF_MIN);
@@ -69,7 +79,7 @@ impl Archiver {
         let (newest, previous) = self.load_newest(objects, known).await?;
         self.core.confirmed_controller().await?;
         // Release 0.2 did not exclude dead-letter topics, and an update may have been interrupted.
-        if self.core.read_controller(dead_letters::next_to_exclude)?.is_some() {
+        if self.core.read_controller(dead_letters::next_to_exclude)?.is_some() && self.core.routes().retirement.is_none() {
             let _decision = self.membership.placement_decision.lock().await;
             dead_letters::inherit_exclusions(&self.core).await?;
         }
@@ -131,7 +141,7 @@ impl Archiver {
         earlier: &BTreeMap<ShardId, ShardBackup>,
         has_failed: &mut bool,
     ) -> Result<Uploaded, Error> {
-        let verification: Verification = self.setting(VERIFICATION)?;
+        let verification: Verification = self.setting(&VERIFICATION)?;
         let intact =
             |shard: &ShardId| earlier.get(shard).filter(|backup| !verification.affects(backup)).cloned();
         let request = |node| {
@@ -214,7 +224,8 @@ impl Archiver {
             partial,
             removed: Vec::new(),
             id: Some(cut.token.get()),
-            origin: self.setting(state::ORIGIN)?,
+            origin: self.setting(&state::ORIGIN)?,
+            interval_ms: Some(self.core.config.archive.interval.as_millis() as u64),
             damaged: BTreeMap::new(),
         })
     }
@@ -262,7 +273,7 @@ impl Archiver {
                 } else {
                     progress.last_complete = Some(summary.clone());
                 }
-                (progress.last, progress.error) = (Some(summary), None);
+                (progress.last, progress.error, progress.is_removal_confirmed) = (Some(summary), None, false);
                 progress.anchor = Some(point.shards[&ShardId::CONTROLLER].head.pack);
                 progress.failed_rounds =
                     if has_failed { progress.failed_rounds.saturating_add(1) } else { 0 };

@@ -1,13 +1,12 @@
 //! The archive's state in the controller's settings, which every node can read.
 
-use super::Archiver;
+use super::setting::{self, Setting};
+use super::{Archiver, findings, identity, restore, retention};
 use super::piece::PackId;
 use super::point::PointSummary;
-use crate::core::Core;
 use crate::core::control::Error;
-use flotilla_machine::controller::{Command, Controller, TOPIC_RESTORE_PREFIX};
+use flotilla_machine::controller::{Controller, TOPIC_RESTORE_PREFIX};
 use flotilla_types::{ClusterId, Term, TimestampMs, TopicId};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +15,10 @@ use std::time::Duration;
 pub(super) const PREFIX: &str = "archive.";
 /// The `archive.url` of the cluster.
 pub(super) const URL: &str = "archive.url";
-pub(super) const PROGRESS: &str = "archive.progress";
-pub(super) const CLUSTER_RESTORE: &str = "archive.restore";
+pub(super) const PROGRESS: Setting<Progress> = Setting::new("archive.progress");
+pub(super) const CLUSTER_RESTORE: Setting<ClusterRestore> = Setting::new("archive.restore");
 /// The cluster from which this one was restored.
-pub(super) const ORIGIN: &str = "archive.origin";
+pub(super) const ORIGIN: Setting<Option<ClusterId>> = Setting::new("archive.origin");
 
 /// The result of the last rounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +40,9 @@ pub(crate) struct Progress {
     /// The consecutive rounds in which an upload has failed.
     #[serde(default)]
     pub failed_rounds: u32,
+    /// Whether an operator has confirmed that no node has an `archive.url` any longer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_removal_confirmed: bool,
 }
 
 impl Progress {
@@ -65,6 +67,18 @@ pub(crate) struct ClusterRestore {
     /// The replication factor of the topics that are not in `replication_factors`.
     pub replication_factor: u32,
     pub replication_factors: BTreeMap<u64, u32>,
+    /// Set by a failover, which finishes itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<Failover>,
+}
+
+/// How a cluster takes over from another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Failover {
+    /// From the last point of a retired cluster, so nothing is lost.
+    Planned,
+    /// From a point that may lack acknowledged records.
+    Unplanned,
 }
 
 /// A restored topic that is not finished.
@@ -91,11 +105,11 @@ pub(super) fn has_history(controller: &Controller) -> bool {
 }
 
 pub(crate) fn progress(controller: &Controller) -> Progress {
-    read(controller, PROGRESS).unwrap_or_default()
+    PROGRESS.get_or_default(controller)
 }
 
 pub(crate) fn cluster_restore(controller: &Controller) -> Option<ClusterRestore> {
-    read(controller, CLUSTER_RESTORE)
+    CLUSTER_RESTORE.get(controller).ok()?
 }
 
 pub(crate) fn topic_restores(controller: &Controller) -> BTreeMap<TopicId, TopicRestore> {
@@ -122,43 +136,24 @@ pub(crate) fn restored_factors(controller: &Controller) -> BTreeMap<TopicId, u32
     factors
 }
 
-pub(super) fn encode(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("the keys are numbers or strings")
-}
-
-/// Changes a setting of the controller, which must be led here.
-pub(super) async fn set(core: &Core, name: &str, value: Option<String>) -> Result<(), Error> {
-    core.command(Command::SetSetting { name: name.to_owned(), value }).await.map(drop)
-}
-
-pub(super) fn read<T: DeserializeOwned>(controller: &Controller, name: &str) -> Option<T> {
-    serde_json::from_str(controller.settings().get(name)?).ok()
+/// Fails if a setting cannot be parsed. Nothing may then be uploaded or deleted, because it would count as absent.
+pub(super) fn check(controller: &Controller) -> Result<(), Error> {
+    PROGRESS.get(controller)?;
+    CLUSTER_RESTORE.get(controller)?;
+    ORIGIN.get(controller)?;
+    identity::ANNOUNCED.get(controller)?;
+    findings::VERIFICATION.get(controller)?;
+    retention::RETENTION.get(controller)?;
+    retention::HELD.get(controller)?;
+    restore::finish::SHORT_TOPICS.get(controller)?;
+    let mut topics = controller.settings().iter().filter(|(name, _)| name.starts_with(TOPIC_RESTORE_PREFIX));
+    topics.try_for_each(|(name, text)| setting::parse::<TopicRestore>(name, text).map(drop))
 }
 
 impl Archiver {
-    /// This node's copy of a setting.
-    pub(super) fn setting<T: DeserializeOwned + Default>(&self, name: &str) -> Result<T, Error> {
-        self.core.read_controller(|controller| read(controller, name).unwrap_or_default())
-    }
-
-    /// Changes a setting on the controller's leader. The default value is not stored.
-    pub(super) async fn update<T>(&self, name: &str, update: impl FnOnce(&mut T)) -> Result<(), Error>
-    where
-        T: Serialize + DeserializeOwned + Clone + Default + PartialEq,
-    {
-        let _turn = self.settings_turn.lock().await;
-        let before: T = self.setting(name)?;
-        let mut value = before.clone();
-        update(&mut value);
-        if value == before {
-            return Ok(());
-        }
-        set(&self.core, name, (value != T::default()).then(|| encode(&value))).await
-    }
-
     /// A lost update is repeated by the next round or sweep.
     pub(super) async fn update_progress(&self, update: impl FnOnce(&mut Progress)) {
-        if let Err(error) = self.update(PROGRESS, update).await {
+        if let Err(error) = self.update(&PROGRESS, update).await {
             tracing::debug!(%error, "cannot record the archive's progress");
         }
     }

@@ -7,7 +7,7 @@ use super::tiering::has_local_retention;
 use super::{Archiver, Error, PointSummary, retention, state};
 use crate::core::control::reports::{GetReport, NodeReport};
 use crate::routes::{Routes, TopicRoute};
-use flotilla_machine::controller::Controller;
+use flotilla_machine::controller::{Controller, Retirement};
 use flotilla_types::{ClusterId, NodeId, ShardId, TimestampMs, TopicName, duration};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +48,8 @@ pub struct ArchiveStatus {
     pub warnings: Vec<String>,
     /// The consecutive rounds in which an upload has failed.
     pub failed_rounds: u32,
+    /// Set if the cluster is retired.
+    pub retirement: Option<Retirement>,
 }
 
 /// A restore that is not finished.
@@ -96,6 +98,7 @@ pub(crate) fn problems(
     }
     let mut problems =
         Vec::from_iter(progress.error.map(|why| format!("cannot write a restore point: {why}")));
+    problems.extend(state::check(controller).err().map(|error| error.to_string()));
     for NodeReport { node, archive_url, archive_problems, .. } in reports.values() {
         if archive_url.as_deref() != url {
             let (own, url) = (archive_url.as_deref().unwrap_or("unset"), url.unwrap_or_default());
@@ -129,6 +132,16 @@ pub(crate) fn warnings(
     reports: &BTreeMap<NodeId, NodeReport>,
 ) -> Vec<String> {
     let (longest, mut warnings) = (retention::of_cluster(controller, reports), Vec::new());
+    let progress = state::progress(controller);
+    let is_removed = !progress.is_removal_confirmed && reports.values().all(|report| report.archive_url.is_none());
+    warnings.extend(state::url(controller).filter(|_| is_removed).map(|url| {
+        let last = progress.last_complete.map_or(progress.since, |point| point.time);
+        format!(
+            "archive.url was removed, so nothing was backed up after {}; set it to {url} again, or confirm the removal with \
+             `flotilla archive adopt`",
+            flotilla_types::format::rfc3339(last)
+        )
+    }));
     // Nodes of release 0.2.0 report none.
     let is_known = reports.values().all(|report| report.archive_retention_ms.is_some());
     for (node, report) in reports.iter().filter(|_| is_known) {
@@ -244,6 +257,7 @@ impl Archiver {
                 held_points: retention::held_points(controller).into_iter().collect(),
                 warnings: warnings(controller, &routes, &reports),
                 failed_rounds: progress.failed_rounds,
+                retirement: controller.retirement().or(routes.retirement),
             }
         })?;
         status.problems.extend(missing.keys().map(|node| format!("node {node} did not respond")));
@@ -307,8 +321,10 @@ impl Archiver {
                 let age = |point: &Option<PointSummary>| {
                     progress.age(point.as_ref(), core.clock.wall()).as_secs() as i64
                 };
-                metrics.archive_point_age_seconds.set(age(&progress.last_complete));
-                metrics.archive_verified_age_seconds.set(age(&verification.last));
+                // The last point of a retired cluster does not become outdated.
+                let is_outdated = i64::from(self.last_point().is_none());
+                metrics.archive_point_age_seconds.set(is_outdated * age(&progress.last_complete));
+                metrics.archive_verified_age_seconds.set(is_outdated * age(&verification.last));
                 metrics.archive_findings.set(verification.findings.len() as i64);
                 metrics.archive_interval_seconds.set(core.config.archive.interval.as_secs() as i64);
             }

@@ -166,7 +166,7 @@ impl Archiver {
 
     /// Marks the chunk of each stored finding as a suspect, once while this node leads its partition.
     fn import_findings(&self, imported: &mut BTreeSet<(ShardId, ChunkId)>) {
-        let mut stored = self.setting::<Verification>(VERIFICATION).unwrap_or_default().chunks();
+        let mut stored = self.setting(&VERIFICATION).unwrap_or_default().chunks();
         stored.retain(|(shard, _)| self.core.led(*shard).is_some());
         self.core.notices.lost_chunks.lock().extend(stored.difference(imported));
         *imported = stored;
@@ -232,7 +232,7 @@ impl Archiver {
                 work.released = released(partition, &topic.resolved, now);
                 let limits = Limits::new(&topic.resolved, core.config.archive.chunk_bytes.0);
                 let position = Some((partition.chunks().last_id(), partition.entries_start(), limits));
-                if memory.merged_at != position && work.suspects.is_empty() && !topic.is_restoring {
+                if memory.merged_at != position && work.suspects.is_empty() && !topic.is_read_only() {
                     work.merged = mergeable(partition, &topic.resolved, limits);
                     memory.merged_at = position.filter(|_| work.merged.is_empty());
                 }

@@ -99,6 +99,8 @@ impl Archiver {
         let UploadShards { token, point, time, mut shards } = request;
         let round = self.round.lock().take_if(|round| round.token == token);
         let round = round.ok_or_else(|| Error::Failed("a later round has started".to_owned()))?;
+        let ends = round.positions.iter().filter_map(|position| Some((position.shard, position.offsets?.1)));
+        self.core.record_cut(point, ends.collect());
         // The chunks of a shard without a previous backup may have gone to another bucket.
         self.uploaded.lock().retain(|shard, _| shards.get(shard).is_some_and(Option::is_some));
         let (objects, started) = (self.confirmed_objects().await?, self.core.clock.monotonic());
@@ -219,7 +221,7 @@ impl Archiver {
             Some(known) => known,
             None => objects.list_chunks(shard).await?,
         };
-        let damaged = self.setting::<Verification>(VERIFICATION)?.chunks();
+        let damaged = self.setting(&VERIFICATION)?.chunks();
         stored.retain(|id| !damaged.contains(&(shard, *id)));
         let files = core.serving().map_err(Error::Failed)?.store.chunks();
         for chunk in position.local_chunks.iter().filter(|chunk| !stored.contains(&chunk.id)) {

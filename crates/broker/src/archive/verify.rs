@@ -29,7 +29,7 @@ pub struct VerifyPage {
     pub shards: u32,
     /// The chunks that this page has checked.
     pub chunks: u64,
-    /// The bytes of the entries and the chunks that this page covers.
+    /// The bytes of the entries, and of the chunks that this page has read completely.
     pub bytes: u64,
     /// The missing and corrupt objects that this page has found.
     pub problems: Vec<String>,
@@ -48,6 +48,12 @@ pub(super) enum Depth<'a> {
     /// Reads the small chunks, and the indexes of the others.
     Indexes,
     Full,
+}
+
+impl Depth<'_> {
+    const fn reads_all_of(self, chunk: &Chunk) -> bool {
+        !matches!(self, Self::Indexes) || chunk.bytes <= SMALL_CHUNK_BYTES
+    }
 }
 
 /// The result for some shards.
@@ -218,7 +224,7 @@ impl Source<'_> {
             }
             checked.chunks += chunks.len() as u64;
             checked.reads += chunks.len() as u64;
-            checked.bytes += chunks.iter().map(|chunk| chunk.bytes).sum::<u64>();
+            checked.bytes += chunks.iter().filter(|chunk| depth.reads_all_of(chunk)).map(|chunk| chunk.bytes).sum::<u64>();
             for (chunk, error) in self.archive.damaged_chunks(shard, chunks, depth).await? {
                 let error = chunk_error(&self.point.shard_name(shard), &chunk, error);
                 checked.findings.push(Finding::new(Damaged::Chunk(shard, chunk.id), &error));
@@ -239,7 +245,7 @@ impl Archive<'_> {
         let (mut checks, mut damaged) = (Vec::new(), Vec::new());
         for chunk in chunks {
             checks.push(async move {
-                if matches!(depth, Depth::Indexes) && chunk.bytes > SMALL_CHUNK_BYTES {
+                if !depth.reads_all_of(chunk) {
                     return self.objects.chunk_index(shard, chunk).await.map(drop);
                 }
                 self.objects.verify_chunk(shard, chunk, self.budget).await

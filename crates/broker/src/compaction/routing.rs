@@ -66,7 +66,7 @@ impl Compactor {
         let label = number(&topic.kafka.labels, MAX_LAG_LABEL);
         let latest = policy.min_lag.saturating_add(self.core.config.compaction.max_delay);
         let max_lag = label.map_or(latest, Duration::from_millis).clamp(policy.min_lag, latest);
-        (settings.cleanup.is_compacted() && !topic.is_restoring && !shard.is_stopped()).then_some(Led {
+        (settings.cleanup.is_compacted() && !topic.is_read_only() && !shard.is_stopped()).then_some(Led {
             shard,
             policy,
             max_lag,

@@ -46,6 +46,9 @@ pub(crate) struct Notices {
     pub elected: Mutex<BTreeSet<ShardId>>,
     /// Why this node could not start with its current files. Written by the server.
     pub restart_error: Mutex<Option<String>>,
+    pub archived_ends: Mutex<super::archived::ArchivedEnds>,
+    /// Set while the archive shows that the cluster is retired.
+    pub found_retirement: Mutex<Option<flotilla_machine::controller::Retirement>>,
     /// Shards that stopped here, and why.
     pub broken: Mutex<BTreeMap<ShardId, (BrokenCause, String)>>,
     /// Shards in which corrupt data was found before this start, and why.

@@ -70,6 +70,7 @@ impl Core {
             leader: &|shard| self.known_leader(&serving.host, &known, shard),
             changed_leaders: (!is_rebuild).then_some(&changed_leaders),
             online: &|node| self.is_online(node),
+            retirement: *self.notices.found_retirement.lock(),
         };
         let mut routes = controller.read(|shard| {
             let controller = shard.controller().filter(|controller| self.includes_registration(controller));
@@ -79,7 +80,9 @@ impl Core {
             // Not set up yet: at least the configured nodes are known.
             routes.nodes = Arc::new(self.initial_nodes());
         }
+        routes.retirement = routes.retirement.or(source.retirement);
         if !routes.is_unchanged_since(&before) {
+            serving.host.set_frozen(routes.retirement.is_some_and(|retirement| retirement.is_frozen()));
             let intent_changed = routes.version != before.version;
             if !Arc::ptr_eq(&routes.schemas, &before.schemas) {
                 self.metrics.schemas.set(routes.schemas.definitions().len() as i64);

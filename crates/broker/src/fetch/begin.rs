@@ -1,5 +1,6 @@
 //! The start of a fetch: finds each partition's replica, and checks the reader's position.
 
+use super::skipped::lost_position;
 use super::time_slice::TimeSlice;
 use super::{Error, FetchPartition, FetchedPartition, Reader, Reading, Request, empty, out_of_range};
 use crate::routes::Routes;
@@ -95,6 +96,9 @@ impl Reader {
         {
             (answer.diverging_offset, answer.next_offset) = (Some(offset), offset);
             return Ok(None);
+        }
+        if let Some(error) = lost_position(&located.shard, asked.offset) {
+            return Err(error);
         }
         if asked.offset < now.log_start || asked.offset > now.high_watermark {
             return Err(out_of_range(asked.offset, &now));

@@ -20,6 +20,7 @@ impl Reader {
             return Ok(None);
         }
         let FetchedPartition { log_start, high_watermark, next_offset, .. } = *response;
+        let skipped = super::skipped_offsets(shard, log_start);
         let (mut low, mut high) = (log_start, next_offset.min(high_watermark));
         let mut found = (next_offset > high_watermark).then_some(high_watermark);
         // The first probe is the last consumed batch, which ends the search if the position is valid.
@@ -34,7 +35,8 @@ impl Reader {
             }
             probe = Offset(low.get().midpoint(high.get()));
         }
-        Ok(found)
+        let lost = skipped.lost_range(next_offset).map(|(start, _)| start);
+        Ok(found.map(|offset| skipped.normalize(offset)).into_iter().chain(lost).min())
     }
 
     /// Prevents a false divergence for clients that send the epoch of their last batch instead of the leader's: a

@@ -10,6 +10,14 @@ use std::time::Duration;
 /// The metadata key that identifies the failure of [`Error::NotAvailable`].
 pub const FOLLOWER_HIGH_WATERMARK: &str = "follower_high_watermark";
 
+const DIVERGING_OFFSET: &str = "diverging_offset";
+
+/// The `start` of an [`Error::Lost`].
+pub(crate) fn first_lost_offset(failure: &Failure) -> Option<Offset> {
+    let (_, offset) = failure.metadata.iter().find(|(key, _)| *key == DIVERGING_OFFSET)?;
+    offset.parse().ok().map(Offset)
+}
+
 /// Why a partition (or a whole fetch) was not read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -27,6 +35,23 @@ pub enum Error {
         /// First offset that is kept.
         log_start: Offset,
         /// First offset that is not committed.
+        high_watermark: Offset,
+    },
+    /// A restore or a forced recovery has lost the records before this offset.
+    #[error(
+        "offset {asked} was lost in a restore or a forced recovery, like all from {start} on; seek to offset {start}, \
+         from which a reader continues at {end}"
+    )]
+    Lost {
+        /// The requested offset.
+        asked: Offset,
+        /// The first lost offset.
+        start: Offset,
+        /// The first offset of the new history.
+        end: Offset,
+        /// The partition's first offset.
+        log_start: Offset,
+        /// Its end.
         high_watermark: Offset,
     },
     /// A follower is behind its leader, and has not reached the offset.
@@ -135,6 +160,10 @@ impl Describe for Error {
                     .with("log_start_offset", log_start)
                     .with("high_watermark", high_watermark)
             }
+            Self::Lost { start, log_start, high_watermark, .. } => Failure::new(Reason::OffsetOutOfRange, message)
+                .with("log_start_offset", log_start)
+                .with("high_watermark", high_watermark)
+                .with(DIVERGING_OFFSET, start),
             Self::NotAvailable { high_watermark, leader, .. } => Failure::new(Reason::NotLeader, message)
                 .with(FOLLOWER_HIGH_WATERMARK, high_watermark)
                 .leader(leader.clone()),

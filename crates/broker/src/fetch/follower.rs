@@ -93,7 +93,8 @@ impl Reader {
             tokio::time::timeout(CATCH_UP_WAIT, reached).await.ok();
         }
         let now = shard.progress();
-        if (now.log_start..=now.high_watermark).contains(&asked.offset) {
+        let is_lost = super::skipped::lost_position(shard, asked.offset).is_some();
+        if (now.log_start..=now.high_watermark).contains(&asked.offset) && !is_lost {
             response.see(&now);
             return Ok(());
         }

@@ -7,7 +7,6 @@
 
 use super::{FetchedBatch, FetchedPartition, Reader, Request, empty};
 use crate::context::Context;
-use flotilla_machine::partitions::Partition;
 use flotilla_types::record::kafka;
 use flotilla_types::{BatchFormat, BatchHeader, Failure, Offset, TopicName};
 use std::time::Duration;
@@ -59,7 +58,8 @@ impl Reader {
         if !response.batches.is_empty() || end <= from {
             return;
         }
-        if response.compacted && end < response.last_stable && !self.has_aborted_records(response, from) {
+        let (has_aborted, is_skipped) = self.gap_causes(response, from).unwrap_or_default();
+        if is_skipped || (response.compacted && end < response.last_stable && !has_aborted) {
             // The next batch did not fit in this response. The client repeats the fetch.
             response.next_offset = from;
             return;
@@ -76,14 +76,14 @@ impl Reader {
         });
     }
 
-    fn has_aborted_records(&self, response: &FetchedPartition, from: Offset) -> bool {
-        let routes = self.routes();
-        let placed = routes.find(&response.topic, response.partition, None).ok();
-        placed.and_then(|(_, placed)| self.shard(placed.shard)).is_some_and(|shard| {
-            shard.read(|state| {
-                let transactions = state.partition().map(Partition::transactions);
-                transactions.is_some_and(|all| !all.aborted_between(from, response.next_offset).is_empty())
-            })
+    /// Whether a gap has aborted records, and whether it has only skipped offsets.
+    fn gap_causes(&self, response: &FetchedPartition, from: Offset) -> Option<(bool, bool)> {
+        let (routes, end) = (self.routes(), response.next_offset);
+        let (_, placed) = routes.find(&response.topic, response.partition, None).ok()?;
+        self.shard(placed.shard)?.read(|state| {
+            let partition = state.partition()?;
+            let has_aborted = !partition.transactions().aborted_between(from, end).is_empty();
+            Some((has_aborted, partition.skipped().count_between(from.get(), end.get()) == 0))
         })
     }
 }

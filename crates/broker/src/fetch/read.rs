@@ -67,8 +67,21 @@ impl Reader {
         // The progress may lag, but it keeps reads from the tail cache off the lock of the partition's state.
         let mut sealed_below =
             if from < shard.progress().entries_start { sealed_end(shard) } else { Offset(0) };
+        let skipped = super::skipped_offsets(shard, from);
         while page.end < bound {
             let (next, one_fits) = (page.end, request.one_fits && page.batches.is_empty());
+            // The log does not declare its skipped offsets, so each read of it ends before them.
+            let bound = match skipped.next_range(next) {
+                Some((start, end)) if start <= next => {
+                    page.skip_to(end.min(bound));
+                    if next < sealed_below && next <= from.max(page.sealed_end) {
+                        page.sealed_end = page.end;
+                    }
+                    continue;
+                }
+                Some((start, _)) => start.min(bound),
+                None => bound,
+            };
             let is_sealed = next < sealed_below;
             if is_sealed && next > from.max(page.sealed_end) {
                 // Batches from the log must not precede those from chunks, or they would count as committed.
@@ -83,7 +96,7 @@ impl Reader {
             self.count_read("store");
             page.sources.1 = true;
             let if_full = request.if_full.after(!page.batches.is_empty());
-            let rest = ReadRequest { from: next, room: left, one_fits, if_full, ..request };
+            let rest = ReadRequest { from: next, bound, room: left, one_fits, if_full, ..request };
             let result = self.load(shard, rest, is_sealed.then_some(Seek::Offset(next))).await;
             if !is_sealed {
                 sealed_below = sealed_end(shard);
@@ -118,7 +131,7 @@ impl Reader {
             // Another disk read would only confirm that the next batch does not fit.
             if left == 0 || left < stored.next_weight {
                 if !is_sealed && self.tail.read(id, page.end, bound, 0, false).is_none() {
-                    self.read_ahead(ReadRequest { from: page.end, ..request });
+                    self.read_ahead(ReadRequest { from: page.end, bound, ..request });
                 }
                 break;
             }

@@ -2,7 +2,7 @@
 
 use super::Partition;
 use crate::browse::Record;
-use crate::fetch::{self, FetchPartition, FetchedBatch, FetchedPartition, Isolation};
+use crate::fetch::{first_lost_offset, self, FetchPartition, FetchedBatch, FetchedPartition, Isolation};
 use flotilla_filter::Filter;
 use flotilla_types::error::Describe;
 use flotilla_types::record::Located;
@@ -216,8 +216,9 @@ impl Feed {
             let is_deleted =
                 result.error.as_ref().is_some_and(|failure| failure.reason == Reason::OffsetOutOfRange)
                     && source.position.offset < result.log_start;
-            if let Some(to) = result.diverging_offset.or(is_deleted.then_some(result.log_start)) {
-                self.skip(&partition, to, result.diverging_offset.map(|_| result.leader_epoch))?;
+            let lost = result.diverging_offset.or_else(|| first_lost_offset(result.error.as_ref()?));
+            if let Some(to) = lost.or(is_deleted.then_some(result.log_start)) {
+                self.skip(&partition, to, lost.map(|_| result.leader_epoch))?;
                 continue;
             }
             if let Some(failure) = result.error {
@@ -260,7 +261,7 @@ impl Feed {
         });
     }
 
-    /// `epoch` is set if a forced recovery has lost the records, and not if they were deleted.
+    /// `epoch` is set if the records were lost, and not if they were deleted.
     fn skip(&mut self, partition: &Partition, to: Offset, epoch: Option<Term>) -> Result<(), Failure> {
         let Some(Source { position, .. }) = self.sources.get_mut(partition) else { return Ok(()) };
         let from = position.offset;
@@ -268,7 +269,7 @@ impl Feed {
             position.offset = to;
         } else if !self.limits.skip_deleted {
             let cause = match epoch {
-                Some(_) => format!("a forced recovery has lost offsets {to} to {}", from.get() - 1),
+                Some(_) => format!("a restore or a forced recovery has lost offsets {to} to {}", from.get() - 1),
                 None => format!("offsets {from} to {} were deleted before they were read", to.get() - 1),
             };
             let message = format!("{cause}; set skip_deleted to continue at offset {to}");

@@ -49,7 +49,7 @@ impl GroupCoordinator {
                     producer,
                     epoch: open.epoch,
                     since: open.since,
-                    records: partition.next_offset().get().saturating_sub(stable),
+                    records: partition.skipped().count_between(stable, partition.next_offset().get()),
                 })
             });
             blocker.map(|blocker| (*id, blocker))

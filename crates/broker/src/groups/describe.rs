@@ -183,10 +183,8 @@ impl GroupCoordinator {
 }
 
 fn position(stand: &Stand, end: Option<&End>, now: TimestampMs) -> Position {
-    let lag = end.map(|end| {
-        let next = stand.committed.unwrap_or(end.log_start).max(end.log_start);
-        end.last_stable.saturating_sub(next)
-    });
+    let next = end.map(|end| stand.committed.unwrap_or(end.log_start).max(end.log_start));
+    let lag = end.zip(next).map(|(end, next)| end.skipped.count_between(next, end.last_stable));
     let since = end.and_then(|end| end.time).filter(|_| lag.is_some_and(|lag| lag > 0));
     let time_lag = if lag == Some(0) { Some(Duration::ZERO) } else { since.map(|since| waited(since, now)) };
     Position {
@@ -194,6 +192,7 @@ fn position(stand: &Stand, end: Option<&End>, now: TimestampMs) -> Position {
         partition: stand.partition,
         committed: stand.committed,
         end: end.map(|end| end.last_stable),
+        next,
         lag,
         time_lag,
         member: stand.owner.clone(),

@@ -5,6 +5,7 @@
 use super::GroupCoordinator;
 use crate::core::gather::PARTITIONS_PER_REQUEST;
 use crate::forward::{Wire, declare_request};
+use flotilla_types::skipped::SkippedOffsets;
 use flotilla_types::{NodeId, Offset, ShardId, TimestampMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ pub(crate) enum Want {
 }
 
 /// How a partition stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct End {
     pub log_start: u64,
     pub high_watermark: u64,
@@ -30,6 +31,8 @@ pub(crate) struct End {
     pub time: Option<TimestampMs>,
     /// For [`Want::OffsetAt`]; `None` = nothing was appended so late.
     pub offset: Option<u64>,
+    #[serde(default, skip_serializing_if = "SkippedOffsets::is_empty")]
+    pub skipped: SkippedOffsets,
 }
 
 declare_request! {
@@ -85,6 +88,7 @@ impl GroupCoordinator {
                 last_stable: progress.last_stable.get(),
                 time: None,
                 offset: None,
+                skipped: crate::fetch::skipped_offsets(shard, progress.log_start),
             };
             match want {
                 Want::Ends => {}

@@ -41,6 +41,7 @@ impl GroupCoordinator {
         if self
             .read_controller(|controller| controller.settings().contains_key(crate::routes::RESTORED_BELOW))
             == Ok(true)
+            || self.routes().retirement.is_some()
         {
             return;
         }
@@ -243,6 +244,7 @@ mod tests {
 
     fn measured(name: &str, lag: Option<u64>, seconds: u64) -> Measured {
         let position = Position {
+            next: None,
             topic: TopicName::new("orders").unwrap(),
             partition: PartitionId(0),
             committed: Some(0),
@@ -284,6 +286,7 @@ mod tests {
         let mut group = measured("wide", Some(1), 0);
         group.positions = (0..3000)
             .map(|n| Position {
+                next: None,
                 partition: PartitionId(n),
                 time_lag: Some(Duration::from_secs(u64::from(n))),
                 ..group.positions[0].clone()

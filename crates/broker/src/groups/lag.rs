@@ -65,10 +65,7 @@ declare_request! {
 impl GroupCoordinator {
     /// Completes positions that came without times, as far as leaders answer.
     pub(super) async fn fill_times(&self, stands: &[Stand], positions: &mut [Position]) {
-        let next = |position: &Position| {
-            let lag = position.lag.filter(|lag| *lag > 0)?;
-            position.end.map(|end| end - lag)
-        };
+        let next = |position: &Position| position.next.filter(|_| position.lag > Some(0));
         let records: Vec<Option<NextRecord>> = stands
             .iter()
             .zip(&*positions)

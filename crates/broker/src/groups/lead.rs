@@ -79,6 +79,7 @@ impl GroupCoordinator {
             }
             error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
             ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
+            ProposeError::Frozen => Error::remote(crate::routes::retired_failure()),
             ProposeError::Broken { why } => Error::remote(Failure::new(Reason::StorageFailure, why)),
             error => Error::Loading { group: group.clone(), why: error.to_string() },
         }

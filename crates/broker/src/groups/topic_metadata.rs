@@ -238,6 +238,7 @@ mod tests {
         let name = |number: usize| TopicName::new(&format!("t{number:05}")).unwrap();
         let route = |number: usize| TopicRoute {
             is_restoring: false,
+            is_retired: false,
             name: name(number),
             id: TopicId(number as u64),
             config: config.clone(),

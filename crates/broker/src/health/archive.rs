@@ -1,22 +1,18 @@
 //! The health check `archive`: the age of the last complete restore point, damage, and unfinished restores.
 
 use super::{Check, Kind, Status, check, listed};
-use crate::archive::{state, status};
+use crate::archive::{late_after, state, status};
 use crate::core::Core;
 use crate::core::control::reports::NodeReport;
 use crate::routes::Routes;
 use flotilla_types::NodeId;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 const ARCHIVE: Kind = Kind {
     name: "archive",
     remedy: "Run `flotilla archive status`. Check the bucket, the credentials and that every node has the same archive.url. \
              A restore ends with `flotilla archive finish`.",
 };
-/// The last complete point is late at this many intervals plus the margin, which covers an election.
-const LATE_INTERVALS: u32 = 2;
-const LATE_MARGIN: Duration = Duration::from_secs(30);
 
 /// With `is_admin`, the message has the problems, which name topics and objects.
 pub(super) fn check_archive(
@@ -35,7 +31,8 @@ pub(super) fn check_archive(
         }
         None => "there is no complete restore point yet".to_owned(),
     };
-    let is_late = is_enabled && age > core.config.archive.interval * LATE_INTERVALS + LATE_MARGIN;
+    let is_final = routes.retirement.is_some_and(|retirement| retirement.last_point.is_some());
+    let is_late = is_enabled && !is_final && age > late_after(core.config.archive.interval);
     // A partial point is normal during an election, so it counts only when the complete one is late.
     let read = core.read_controller(|of| {
         (
@@ -45,6 +42,7 @@ pub(super) fn check_archive(
         )
     });
     let (mut problems, warnings, restores) = read.unwrap_or_default();
+    let has_only_topics = !is_late && problems.is_empty() && restores.iter().all(|restore| restore.topic.is_some());
     for restore in restores {
         let what = restore
             .topic
@@ -62,5 +60,5 @@ pub(super) fn check_archive(
         return check(ARCHIVE, if is_late { Status::Degraded } else { Status::Healthy }, summary);
     }
     let details = if is_admin { listed(&problems, "; ") } else { format!("problems: {}", problems.len()) };
-    check(ARCHIVE, Status::Degraded, format!("{summary}; {details}"))
+    Check { is_of_applications: has_only_topics, ..check(ARCHIVE, Status::Degraded, format!("{summary}; {details}")) }
 }

@@ -9,6 +9,7 @@ use crate::groups::describe::waited;
 use crate::groups::lag::{GroupOffsets, NextRecord};
 use crate::groups::status::GroupStatus;
 use crate::routes::{Routes, TopicRoute};
+use flotilla_types::skipped::SkippedOffsets;
 use flotilla_types::{GroupId, NodeId, ShardId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +89,8 @@ struct PartitionReport {
     leader: NodeId,
     log_start: u64,
     last_stable: u64,
+    #[serde(default, skip_serializing_if = "SkippedOffsets::is_empty")]
+    skipped: SkippedOffsets,
     /// Each queue group's unsettled records, and the age of the oldest one.
     queues: BTreeMap<GroupId, (u64, Option<Duration>)>,
     /// Each queue group's status. Older nodes omit it.
@@ -147,9 +150,10 @@ impl Monitor {
                 depths.into_iter().map(|(group, depth)| (group, (depth.total(), depth.oldest_age))).collect();
             let progress = shard.progress();
             let (log_start, last_stable) = (progress.log_start.get(), progress.last_stable.get());
+            let skipped = crate::fetch::skipped_offsets(&shard, progress.log_start);
             partitions.insert(
                 id,
-                PartitionReport { leader: self.info.id, log_start, last_stable, queues, statuses },
+                PartitionReport { leader: self.info.id, log_start, last_stable, skipped, queues, statuses },
             );
         }
         LagReport { coordinators, partitions }
@@ -245,6 +249,6 @@ impl LagReport {
         };
         let next = offset.max(partition.log_start);
         let age = times.get(&(shard, next)).map(|appended| waited(*appended, now));
-        lag.add(partition.last_stable.saturating_sub(next), age);
+        lag.add(partition.skipped.count_between(next, partition.last_stable), age);
     }
 }

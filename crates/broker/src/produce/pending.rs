@@ -247,6 +247,7 @@ impl InFlight {
                 retry_after: self.writer.config.overloaded_retry,
             }),
             Err(ProposeError::Stopped) => Err(Error::Unavailable("it is stopped on this node".to_owned())),
+            Err(ProposeError::Frozen) => Err(Error::ReadOnly(Box::new(crate::routes::retired_failure()))),
             Err(ProposeError::Broken { why }) => Err(Error::Broken(why)),
             Err(ProposeError::LevelTooLow(error)) => Err(Error::LevelTooLow(error)),
             Err(error @ ProposeError::OutcomeUnknown { .. }) => {

@@ -86,7 +86,7 @@ impl QueueManager {
             return Err(Error::Replaced);
         }
         let side = request.options.side;
-        if !queue.admit_poll(side) || queue.is_restoring() {
+        if !queue.admit_poll(side) || queue.is_read_only() {
             return Ok(Offer::new(queue, &[], (0, 0)));
         }
         queue.await_dead_letters(request.records).await?;
@@ -129,7 +129,7 @@ impl QueueManager {
         is_admitted: impl FnOnce() -> bool + Send,
     ) -> Result<bool, Error> {
         let check = async {
-            if !is_admitted() || queue.is_restoring() {
+            if !is_admitted() || queue.is_read_only() {
                 return Ok(false);
             }
             let version = queue.prepare_delivery((side, 1)).await?;

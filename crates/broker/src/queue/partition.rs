@@ -578,8 +578,8 @@ impl QueuePartition {
         located.err().map_or(Error::Moved, Error::from)
     }
 
-    pub(super) fn is_restoring(&self) -> bool {
-        self.env.core.routes().topics.get(&self.place.topic).is_some_and(|route| route.is_restoring)
+    pub(super) fn is_read_only(&self) -> bool {
+        self.env.core.routes().topics.get(&self.place.topic).is_some_and(|route| route.is_read_only())
     }
 }
 
@@ -622,6 +622,7 @@ pub(super) fn refused(error: ProposeError) -> Error {
     match error {
         ProposeError::NotLeader { .. } => Error::Moved,
         ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
+        ProposeError::Frozen => Error::remote(crate::routes::retired_failure()),
         error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
         error => Error::Unavailable(error.to_string()),
     }

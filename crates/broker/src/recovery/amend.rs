@@ -28,6 +28,9 @@ pub(crate) struct Amendment {
     /// The offsets of compacted records that no survivor has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_ranges: Vec<Range<Offset>>,
+    /// Starts a new history of a partition. The value is the time at which its topic was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_history: Option<TimestampMs>,
 }
 
 /// Ends a transaction in a partition, or in a group of a coordinator.
@@ -87,6 +90,9 @@ impl Amendment {
             script.push(Command::Transaction(transactions::Command::Abort { id, now }))?;
         }
         script.drop_ranges(&self.lost_ranges, now)?;
+        if let Some(empty_since) = self.new_history {
+            script.push(Command::StartHistory { empty_since })?;
+        }
         script.rewind_groups(&self.ends, now)?;
         if self.forget_ids {
             script.forget_ids(now)?;

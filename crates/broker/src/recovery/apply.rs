@@ -173,6 +173,7 @@ impl RecoveryManager {
                 source.last = Some(request(*shard, source, amendment.clone(), false).await?);
             }
         }
+        let routes = self.core.routes();
         let (coordinators, partitions): (Vec<_>, Vec<_>) =
             forced.iter().partition(|(shard, _)| shard.is_coordinator());
         for chunk in partitions.chunks(SHARDS_AT_ONCE).chain(coordinators.chunks(SHARDS_AT_ONCE)) {
@@ -181,7 +182,9 @@ impl RecoveryManager {
                 let amendment = if shard.is_coordinator() {
                     Amendment { forget_ids: true, ..Amendment::default() }
                 } else {
-                    plan.amendments.get(shard).cloned().unwrap_or_default()
+                    let created_at = routes.of_shard(*shard).map_or(0, |(topic, ..)| topic.created_at);
+                    let new_history = (routes.level >= FeatureLevel::V0_4).then_some(created_at);
+                    Amendment { new_history, ..plan.amendments.get(shard).cloned().unwrap_or_default() }
                 };
                 requests.push(request(*shard, source, amendment, true));
             }

@@ -3,7 +3,7 @@
 use super::{
     DEFAULT_PREFIX, Healing, KafkaConfigs, Node, PartitionRoute, RESTORED_BELOW, Routes, TopicRoute,
 };
-use flotilla_machine::controller::{
+use flotilla_machine::controller::{Retirement, 
     Changed, Controller, Member, MemberState, NodeState, Replica, ReplicaSet, Topic, topic_restore_setting,
 };
 use flotilla_types::behavior::Behavior;
@@ -19,6 +19,8 @@ pub(crate) struct Source<'a> {
     pub changed_leaders: Option<&'a BTreeSet<ShardId>>,
     /// Whether a node is reachable.
     pub online: &'a dyn Fn(NodeId) -> bool,
+    /// What this node has found in the archive, which the controller may not know yet.
+    pub retirement: Option<Retirement>,
 }
 
 impl Routes {
@@ -36,6 +38,7 @@ impl Routes {
             .collect();
         (routes.cluster, routes.version) = (controller.cluster_id(), controller.version());
         routes.next_shard = controller.next_shard_id();
+        routes.retirement = controller.retirement().filter(Retirement::is_frozen).or(source.retirement).or(controller.retirement());
 
         let changed = controller.changed_since(self.version);
         if changed
@@ -45,7 +48,8 @@ impl Routes {
             routes.update_cluster(controller);
         }
         // Settings apply to all topics.
-        match changed.filter(|changed| !changed.has_settings).zip(source.changed_leaders) {
+        let affects_all = |changed: &Changed| changed.has_settings || routes.retirement != self.retirement;
+        match changed.filter(|changed| !affects_all(changed)).zip(source.changed_leaders) {
             Some((changed, leaders)) => routes.update_changed(controller, source, &changed, leaders),
             None => routes.update_all(controller, source),
         }
@@ -151,6 +155,7 @@ impl Routes {
             earlier_counts: topic.earlier_counts.clone(),
             is_restoring: topic.id.get() < restored_below
                 || settings.contains_key(&topic_restore_setting(topic.id)),
+            is_retired: self.retirement.is_some(),
             partitions: partitions
                 .map(|placed| partition(placed.shard, &placed.replicas, controller, source))
                 .collect(),

@@ -4,7 +4,7 @@
 
 use crate::routes::{KafkaConfigs, RouteError, Topics};
 use flotilla_machine::controller::schemas::Schemas;
-use flotilla_machine::controller::{Access, ApplicableAcls};
+use flotilla_machine::controller::{Access, ApplicableAcls, Retirement};
 use flotilla_types::behavior::Behavior;
 use flotilla_types::topic::{ResolvedSettings, TopicSettings};
 use flotilla_types::{
@@ -39,6 +39,8 @@ pub struct Routes {
     pub level: FeatureLevel,
     /// The rules that the cluster follows where releases differ.
     pub behavior: Behavior,
+    /// Set if the cluster is retired, according to the controller or to this node's archive.
+    pub retirement: Option<Retirement>,
     /// Tokens and access rules.
     pub access: Arc<Access>,
     /// The schema registry.
@@ -99,15 +101,32 @@ pub struct TopicRoute {
     pub created_at: TimestampMs,
     /// Whether it was restored and is read-only. Until the restore is finished, nothing deletes or delivers its records.
     pub is_restoring: bool,
+    /// Whether the cluster is retired, which has the same effect.
+    pub is_retired: bool,
     /// Recent partition counts, each with the time until which its partitions may have message IDs.
     pub earlier_counts: Vec<(u32, TimestampMs)>,
     /// By number.
     pub partitions: Vec<PartitionRoute>,
 }
 
+/// The error of a change that a retired cluster refuses.
+pub(crate) fn retired_failure() -> Failure {
+    let message = "the cluster is retired and read-only; use the cluster that replaces it, which \
+                   `flotilla archive status` names, or run `flotilla cluster resume`";
+    Failure::new(Reason::InvalidArgument, message).with("read_only", "retired")
+}
+
 impl TopicRoute {
+    /// Whether nothing appends, deletes or delivers its records.
+    pub const fn is_read_only(&self) -> bool {
+        self.is_restoring || self.is_retired
+    }
+
     /// Fails while the topic is read-only.
     pub(crate) fn check_writable(&self) -> Result<(), Failure> {
+        if self.is_retired {
+            return Err(retired_failure());
+        }
         if !self.is_restoring {
             return Ok(());
         }
@@ -168,6 +187,7 @@ impl Routes {
     pub(crate) fn is_unchanged_since(&self, before: &Self) -> bool {
         (self.version, self.cluster, self.controller) == (before.version, before.cluster, before.controller)
             && self.topics.is_same_version(&before.topics)
+            && self.retirement == before.retirement
             && self.nodes == before.nodes
             && self.coordinators == before.coordinators
     }

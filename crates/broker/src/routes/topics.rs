@@ -32,7 +32,7 @@ pub(crate) struct Totals {
     pub leaders: BTreeMap<NodeId, usize>,
     /// The partitions that another node leads than the preferred one.
     pub displaced: usize,
-    pub restoring_topics: usize,
+    pub read_only_topics: usize,
     pub compacted_topics: usize,
     /// The topics with a `max_backlog`.
     pub limited_topics: usize,
@@ -44,7 +44,7 @@ impl Totals {
             *total = total.saturating_add_signed(sign * count.cast_signed());
         };
         add(&mut self.partitions, topic.partitions.len());
-        add(&mut self.restoring_topics, topic.is_restoring.into());
+        add(&mut self.read_only_topics, topic.is_read_only().into());
         add(&mut self.compacted_topics, topic.resolved.cleanup.is_compacted().into());
         add(&mut self.limited_topics, topic.resolved.max_backlog.is_some().into());
         for placed in &topic.partitions {

@@ -145,8 +145,8 @@ impl Scheduler {
         if let Some(put) = moved.filter(|_| is_current && core.has_level(FeatureLevel::V0_3)) {
             return core.command(Command::PutSchedule(put)).await.map(drop);
         }
-        let is_restoring = core.routes().topics.get(&spec.topic).is_some_and(|topic| topic.is_restoring);
-        let Some(due) = schedule.progress.next.filter(|due| *due <= now && is_current && !is_restoring)
+        let is_read_only = core.routes().topics.get(&spec.topic).is_some_and(|topic| topic.is_read_only());
+        let Some(due) = schedule.progress.next.filter(|due| *due <= now && is_current && !is_read_only)
         else {
             return Ok(());
         };

@@ -88,6 +88,15 @@ pub struct CauseLabel {
     pub cause: &'static str,
 }
 
+/// Labels of a health check.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct CheckLabels {
+    /// Its name.
+    pub check: &'static str,
+    /// `cluster` or `application`.
+    pub scope: &'static str,
+}
+
 /// Label of the states of groups.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct StateLabel {
@@ -317,6 +326,8 @@ flotilla_types::metrics! {
         "flotilla_archive_point_age", "Age of the last complete restore point, or of the archive if it has none", Unit::Seconds);
     archive_verified_age_seconds: Gauge = register_with_unit(
         "flotilla_archive_verified_age", "Age of the last verified restore point, or of the archive if it has none", Unit::Seconds);
+    health_status: Newest<CheckLabels, Gauge> =
+        register("flotilla_health_status", "Result of each health check: 0 if healthy, 1 if degraded, 2 if unhealthy. Exported by the controller's leader, or by every node while there is none");
     archive_findings: Gauge = register("flotilla_archive_findings", "Missing or corrupt objects that are not repaired yet");
     archive_interval_seconds: Gauge =
         register_with_unit("flotilla_archive_interval", "Interval between restore points, as set by `archive.interval` on this node; 0 without an archive", Unit::Seconds);

@@ -267,6 +267,7 @@ impl TransactionCoordinator {
             ProposeError::NotLeader { .. } => self.transaction_elsewhere(id),
             error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
             ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
+            ProposeError::Frozen => Error::remote(crate::routes::retired_failure()),
             ProposeError::Broken { why } => Error::remote(Failure::new(Reason::StorageFailure, why)),
             error => Error::Loading { id: id.clone(), why: error.to_string() },
         }

@@ -8,6 +8,7 @@ pub(crate) mod nodes;
 mod partition_name;
 pub(crate) mod recover;
 pub(crate) mod reset_time;
+pub(crate) mod retire;
 pub(crate) mod scrub;
 pub(crate) mod upgrade;
 
@@ -95,6 +96,14 @@ pub enum Command {
     /// nothing: it prints what may be lost, and the command that applies the plan.
     #[command(after_help = recover::EXAMPLES)]
     Recover(recover::Arguments),
+    /// Make the cluster read-only and write its last restore point, so that another site can take over
+    ///
+    /// The command first writes a restore point, and changes nothing if that fails. Once the cluster is read-only, it
+    /// completes the last point by itself; run the command again to wait for it.
+    #[command(after_help = retire::EXAMPLES)]
+    Retire(retire::RetireArguments),
+    /// Make a retired cluster writable again
+    Resume(retire::ResumeArguments),
 }
 
 /// `flotilla cluster health`.
@@ -106,6 +115,9 @@ pub struct HealthArguments {
     /// Wait until the cluster is healthy
     #[arg(long)]
     exit_when_healthy: bool,
+    /// Ignore the groups, schedules and restored topics of applications, for which maintenance need not wait
+    #[arg(long)]
+    cluster_only: bool,
     /// Stop after this time, with exit code 10 if the cluster is then unhealthy, or degraded with --exit-when-healthy
     #[arg(long, value_parser = positive_duration, value_name = "TIME")]
     timeout: Option<Duration>,
@@ -137,6 +149,8 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::ResetTime(arguments) => reset_time::run(session, &arguments).await,
         Command::Scrub(arguments) => scrub::run(session, &arguments).await,
         Command::Recover(arguments) => recover::run(session, &arguments).await,
+        Command::Retire(arguments) => retire::retire(session, &arguments).await,
+        Command::Resume(arguments) => retire::resume(session, &arguments).await,
         Command::Upgrade(arguments) => upgrade::run(session, arguments).await,
         Command::Behavior(arguments) => behavior::run(session, &arguments).await,
         Command::Nodes(arguments) => nodes::run(session, &arguments).await,
@@ -182,7 +196,7 @@ async fn health(session: &Session, arguments: &HealthArguments) -> Result<(), Fa
         // The last of several checks must have time to complete.
         let limit =
             left.map_or(Duration::MAX, |left| if client.is_some() { left.max(LOOK_EVERY) } else { left });
-        let looked = tokio::time::timeout(limit, look(session, &mut client)).await;
+        let looked = tokio::time::timeout(limit, look(session, &mut client, arguments.cluster_only)).await;
         let late = left.is_some_and(|left| left <= LOOK_EVERY);
         let health = match looked {
             Ok(Ok(health)) => health,
@@ -236,12 +250,13 @@ fn is_misconfigured(failed: &Failed) -> bool {
     }
 }
 
-async fn look(session: &Session, client: &mut Option<Client>) -> Result<Health, Failed> {
+async fn look(session: &Session, client: &mut Option<Client>, cluster_only: bool) -> Result<Health, Failed> {
     let known = match client.take() {
         Some(known) => known,
         None => session.client().await?,
     };
-    Ok(client.insert(known).admin().health().await?)
+    let admin = client.insert(known).admin();
+    Ok(if cluster_only { admin.cluster_health().await } else { admin.health().await }?)
 }
 
 fn show(printer: Printer, health: &Health) -> Result<(), Failed> {

@@ -34,6 +34,18 @@ pub struct ArchiveStatus {
     pub warnings: Vec<String>,
     /// The number of consecutive attempts to write a point in which an upload has failed.
     pub failed_attempts: u32,
+    /// Set if the cluster is retired.
+    pub retirement: Option<Retirement>,
+}
+
+/// The state of a cluster that is read-only for a failover.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Retirement {
+    /// The restore point that has everything that the cluster has acknowledged, once it is complete.
+    pub last_point: Option<u64>,
+    /// The cluster that has taken over.
+    pub successor_cluster_id: Option<String>,
 }
 
 /// A state that the cluster had, and to which it or one of its topics can be restored.
@@ -177,6 +189,10 @@ impl Admin {
             held_points: wire.held_points.into_iter().map(|point| point as u64).collect(),
             warnings: wire.warnings,
             failed_attempts: wire.failed_attempts as u32,
+            retirement: wire.retirement.map(|retirement| Retirement {
+                last_point: Some(retirement.last_point as u64).filter(|point| *point > 0),
+                successor_cluster_id: non_empty(retirement.successor_cluster_id),
+            }),
         })
     }
 
@@ -213,6 +229,24 @@ impl Admin {
             cluster(channel).flush_archive(v1::FlushArchiveRequest {}).await
         });
         Ok(response.await?.point as u64)
+    }
+
+    /// Makes the cluster read-only for a failover. Running jobs, offset commits and transactions can complete during
+    /// `grace`. The other site can take over once [`Retirement::last_point`] is set.
+    pub async fn retire_cluster(&self, grace: Duration) -> Result<()> {
+        let request = v1::RetireClusterRequest { grace: Some(flotilla_proto::convert::duration_to_wire(grace)) };
+        let response = anywhere(&self.client, Repeat::Freely, |channel| async move {
+            cluster(channel).retire_cluster(request).await
+        });
+        response.await.map(drop)
+    }
+
+    /// Makes a retired cluster writable again. If another cluster has taken over, that requires `force`.
+    pub async fn resume_cluster(&self, force: bool) -> Result<()> {
+        let response = anywhere(&self.client, Repeat::Freely, |channel| async move {
+            cluster(channel).resume_cluster(v1::ResumeClusterRequest { force }).await
+        });
+        response.await.map(drop)
     }
 
     /// Continues with a bucket that has lost the cluster's last objects, or that another cluster with the same id has used.

@@ -29,6 +29,20 @@ impl Admin {
         self.ask_past_isolated(call, Health::from_wire, Health::is_isolated).await
     }
 
+    /// Like [`Admin::health`], without the checks of applications' groups, schedules and restored topics. Maintenance need
+    /// not wait for those. Nodes up to 0.3.0 return all checks.
+    pub async fn cluster_health(&self) -> Result<Health> {
+        let call = |channel: TracedChannel| async move {
+            cluster(channel).get_health(v1::GetHealthRequest {}).await
+        };
+        let convert = |mut wire: v1::Health| {
+            wire.checks.retain(|check| !check.of_applications);
+            wire.status = wire.checks.iter().map(|check| check.status).max().unwrap_or(wire.status);
+            Health::from_wire(wire)
+        };
+        self.ask_past_isolated(call, convert, Health::is_isolated).await
+    }
+
     /// Asks any node, and all others if its response is that of an isolated node.
     pub(super) async fn ask_past_isolated<W, T, F>(
         &self,

@@ -250,6 +250,14 @@ impl ClusterService for Node {
     async fn flush_archive(&self, _: Request<v1::FlushArchiveRequest>) -> Answer<v1::FlushArchiveResponse> {
         Err(Status::unimplemented("not here"))
     }
+    async fn retire_cluster(&self, _: Request<v1::RetireClusterRequest>) -> Answer<v1::RetireClusterResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+
+    async fn resume_cluster(&self, _: Request<v1::ResumeClusterRequest>) -> Answer<v1::ResumeClusterResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+
     async fn adopt_archive(&self, _: Request<v1::AdoptArchiveRequest>) -> Answer<v1::AdoptArchiveResponse> {
         Err(Status::unimplemented("not here"))
     }

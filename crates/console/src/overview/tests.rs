@@ -67,6 +67,7 @@ fn missing_nodes_are_named_and_their_data_is_not_shown_as_zero() {
 fn findings_come_worst_first_with_their_remedies() {
     let check = |name, status, detail: &str, remedy| Check {
         nodes: Vec::new(),
+        is_of_applications: false,
         name,
         remedy,
         status,
@@ -134,6 +135,7 @@ fn the_size_of_a_node_is_unknown_while_partitions_have_no_leader() {
         };
         let health = Health::of(vec![Check {
             nodes: Vec::new(),
+            is_of_applications: false,
             name: "leaders",
             remedy: "",
             status,

@@ -100,5 +100,5 @@ impl Totals {
 
 /// The retained offsets, which include those of aborted records.
 pub(super) fn records(partition: &PartitionState) -> u64 {
-    partition.high_watermark.get().saturating_sub(partition.log_start.get())
+    partition.skipped.count_between(partition.log_start.get(), partition.high_watermark.get())
 }

@@ -255,6 +255,9 @@ pub enum Command {
     /// Sets a SCRAM credential. Unlike `SetPassword`, it keeps the generation of an existing one.
     #[kind(145, V0_3)]
     PutPassword { principal: String, mechanism: Mechanism, credential: Credential },
+    /// Retires the cluster, records the progress of that, or with `None` makes it writable again.
+    #[kind(148, V0_4)]
+    SetRetirement(Option<super::Retirement>),
 }
 
 /// A node as an operator describes it.

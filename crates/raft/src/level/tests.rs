@@ -53,7 +53,7 @@ async fn a_command_above_the_level_is_refused_before_it_is_written() {
     let _old = start(&network, NODES[1], LevelRange::BASE).await;
     let shard = lead_alone(&host).await;
     let last = shard.log.last();
-    let refused = shard.offer(Data::new(Bytes::from_static(&[1, 255]), Bytes::new())).await;
+    let refused = shard.offer(Data::new(Bytes::from_static(&[1, 255]), Bytes::new()), false).await;
     let Err(ProposeError::LevelTooLow(error)) = refused else { panic!("{refused:?}") };
     assert!(error.to_string().contains("node 2 supports only level 0"), "{error}");
     assert_eq!(shard.log.last(), last);

@@ -61,6 +61,10 @@ pub(super) fn status_to_wire(status: ArchiveStatus) -> v1::ArchiveStatus {
         held_points: status.held_points.into_iter().map(|point| point as i64).collect(),
         warnings: status.warnings,
         failed_attempts: status.failed_rounds as i32,
+        retirement: status.retirement.map(|retirement| v1::Retirement {
+            last_point: retirement.last_point.unwrap_or(0) as i64,
+            successor_cluster_id: retirement.successor.map(|id| id.to_string()).unwrap_or_default(),
+        }),
     }
 }
 

@@ -308,6 +308,26 @@ impl Cluster for Api {
         self.calls.unary("FlushArchive", &context, Changes::Nothing, work).await
     }
 
+    async fn retire_cluster(
+        &self,
+        request: Request<v1::RetireClusterRequest>,
+    ) -> Result<Response<v1::RetireClusterResponse>, Status> {
+        const CALL: &str = "RetireCluster";
+        let (context, grace) = (self.calls.context(&request), request.get_ref().grace.unwrap_or_default());
+        let grace = self.calls.checked(CALL, &context, convert::duration_from_wire("grace", grace))?;
+        let work = async { self.broker.retire_cluster(&context, grace).await.map(|()| v1::RetireClusterResponse {}) };
+        self.calls.unary(CALL, &context, Changes::State, work).await
+    }
+
+    async fn resume_cluster(
+        &self,
+        request: Request<v1::ResumeClusterRequest>,
+    ) -> Result<Response<v1::ResumeClusterResponse>, Status> {
+        let (context, force) = (self.calls.context(&request), request.get_ref().force);
+        let work = async { self.broker.resume_cluster(&context, force).await.map(|()| v1::ResumeClusterResponse {}) };
+        self.calls.unary("ResumeCluster", &context, Changes::State, work).await
+    }
+
     async fn adopt_archive(
         &self,
         request: Request<v1::AdoptArchiveRequest>,
@@ -533,6 +553,7 @@ pub(crate) fn health_to_wire(health: Health) -> v1::Health {
         name: check.name.to_owned(),
         status: status(check.status),
         detail: check.detail,
+        of_applications: check.is_of_applications,
         nodes: check.nodes.iter().map(|node| node.get() as i32).collect(),
         partitions: check
             .partitions

@@ -5,7 +5,12 @@
 //! other `initial_nodes`. They join it like new nodes.
 
 pub(super) mod directory;
+pub mod failover;
+mod lineage;
+mod owner;
 mod report;
+pub(crate) mod site;
+pub mod standby;
 
 use super::blocking::blocking;
 use super::error::StartError;
@@ -17,6 +22,7 @@ use flotilla_broker::NodeSpec;
 use flotilla_broker::archive::restore::cluster::{
     self, ClusterPlan, Destination, RestoreCluster, RestoreProgress,
 };
+use flotilla_broker::archive::succession::Directory;
 use flotilla_broker::store::{Bucket, Opened, RocksStore, Store, savepoint};
 use flotilla_types::time::SystemClock;
 use flotilla_types::{Clock, ClusterId, NodeId, TimestampMs};
@@ -55,6 +61,48 @@ pub struct Options {
     pub dry_run: bool,
 }
 
+/// The cluster that a standby follows, or from which a failover takes over.
+#[derive(Clone, Debug, clap::Args)]
+struct SourceOptions {
+    /// The archive.url of the other site's cluster (default: this node's archive.url)
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+
+    /// The id of that cluster, if the URL has the archives of several
+    #[arg(long, value_name = "ID", value_parser = cluster_id)]
+    cluster: Option<ClusterId>,
+
+    /// Also use a partial restore point, in which some shards are outdated or absent, and skip missing or corrupt objects
+    #[arg(long)]
+    accept_data_loss: bool,
+}
+
+/// The archive that is read, and the one of the new cluster.
+struct Source {
+    url: String,
+    bucket: Arc<dyn Bucket>,
+    own_bucket: Option<Arc<dyn Bucket>>,
+}
+
+impl Source {
+    fn open(configured: &Config, from: Option<&str>) -> Result<Self, Error> {
+        let config = complete(configured)?;
+        let url = from.unwrap_or(&config.archive.url).to_owned();
+        if url.is_empty() && from.is_none() {
+            return Err(Error::Usage("archive.url is not set; set it to the archive of the other site".to_owned()));
+        }
+        Ok(Self { bucket: open_source(&config, &url)?, own_bucket: config.archive.open().map_err(failed)?, url })
+    }
+
+    fn buckets(&self) -> Vec<Arc<dyn Bucket>> {
+        std::iter::once(&self.bucket).chain(&self.own_bucket).cloned().collect()
+    }
+
+    async fn has_run(&self, cluster: ClusterId) -> Result<bool, Error> {
+        has_points(&self.buckets(), cluster).await
+    }
+}
+
 /// Why a restore failed.
 #[derive(Debug)]
 pub(crate) enum Error {
@@ -64,32 +112,57 @@ pub(crate) enum Error {
 }
 
 pub(crate) async fn run(configured: Config, options: &Options) -> Result<(), Error> {
-    let mut config = complete(&configured)?;
-    let source = open_source(&config, &options.from)?;
-    let bucket = config.archive.open().map_err(failed)?;
-    let earlier_source = directory::earlier(&config.data_dir).map(|(source, _)| source);
-    if !options.dry_run && earlier_source.is_none() {
-        directory::check_empty(&config.data_dir).map_err(Error::Failed)?;
-    }
+    let source = Source::open(&configured, Some(&options.from))?;
     let request = RestoreCluster {
-        cluster: options.cluster.or(earlier_source),
+        cluster: options.cluster.or_else(|| directory::earlier(&configured.data_dir).map(|(source, _)| source)),
         at: options.at,
         accept_data_loss: options.accept_data_loss,
         find_losses: options.dry_run,
         verify_copies: options.verify,
+        failover: None,
     };
-    let plan = cluster::plan(Arc::clone(&source), request).await.map_err(failed)?;
-    report::print(&report::plan(&plan));
     if options.dry_run {
+        let plan = cluster::plan(source.bucket, request).await.map_err(failed)?;
+        report::print(&report::plan(&plan));
         report::print("Dry run: nothing was written.");
         return plan.check_losses().map_err(failed);
     }
-    let buckets = [Some(&source), bucket.as_ref()].into_iter().flatten().cloned().collect::<Vec<_>>();
-    config.cluster_id = select_id(&configured, plan.source, &buckets).await?;
+    let (_, (cluster, node)) = restore(&configured, &source, request, None).await?;
+    report::print(&report::next_steps(&configured, cluster, &node));
+    Ok(())
+}
+
+/// Restores a point into the data directory. Also returns the new cluster's id, which is `id` if that is given, and its node.
+async fn restore(
+    configured: &Config,
+    source: &Source,
+    request: RestoreCluster,
+    id: Option<ClusterId>,
+) -> Result<(ClusterPlan, (ClusterId, NodeSpec)), Error> {
+    let mut config = complete(configured)?;
+    if directory::earlier(&config.data_dir).is_none() {
+        directory::check_empty(&config.data_dir).map_err(Error::Failed)?;
+    }
+    let plan = cluster::plan(Arc::clone(&source.bucket), request).await.map_err(failed)?;
+    report::print(&report::plan(&plan));
+    config.cluster_id = match id {
+        Some(id) => id,
+        None => select_id(configured, plan.source, &source.buckets()).await?,
+    };
     let node = own_spec(&config).map_err(|error| Error::Usage(error.to_string()))?;
     crate::resources::fit(&mut config, &Metrics::default());
+    let result = write_directory(&config, &plan, &node, source.own_bucket.clone()).await;
+    owner::hand_over(&config, config.cluster_id);
+    result.map(|()| (plan, (config.cluster_id, node)))
+}
 
-    let (store, memory_bytes) = (open_store(&config, &plan).await?, config.archive.cache_bytes.0);
+async fn write_directory(
+    config: &Config,
+    plan: &ClusterPlan,
+    node: &NodeSpec,
+    bucket: Option<Arc<dyn Bucket>>,
+) -> Result<(), Error> {
+    let (store, memory_bytes) = (open_store(config, plan).await?, config.archive.cache_bytes.0);
     let destination = Destination {
         store: &store,
         node: node.clone(),
@@ -97,7 +170,7 @@ pub(crate) async fn run(configured: Config, options: &Options) -> Result<(), Err
         memory_bytes,
         work_in_place: false,
     };
-    let written = write(&plan, destination).await;
+    let written = write(plan, destination).await;
     let closed = blocking(move || store.close()).await;
     let restored = written.and_then(|restored| closed.map(|()| restored).map_err(|error| error.to_string()));
     let restored = restored.map_err(|why| {
@@ -115,8 +188,7 @@ pub(crate) async fn run(configured: Config, options: &Options) -> Result<(), Err
     {
         report::print(&format!("Some chunks of the previous restore remain until the cluster runs: {error}"));
     }
-    report::print(&report::result(&plan, &restored));
-    report::print(&report::next_steps(&configured, config.cluster_id, &node));
+    report::print(&report::result(plan, &restored));
     Ok(())
 }
 
@@ -214,15 +286,20 @@ async fn select_id(
     let own = Some(configured.cluster_id).filter(|id| !id.0.is_nil() && *id != source);
     let earlier = directory::earlier(&configured.data_dir).map(|(_, store)| store.cluster);
     for id in [own, earlier.or_else(|| directory::interrupted(&configured.data_dir))].into_iter().flatten() {
-        let (points, mut is_used) = (format!("{id}/points"), false);
-        for bucket in buckets {
-            is_used |= !bucket.list(&points, None).await.map_err(failed)?.is_empty();
-        }
-        if !is_used {
+        if !has_points(buckets, id).await? {
             return Ok(id);
         }
     }
     Ok(ClusterId(Uuid::new_v4()))
+}
+
+async fn has_points(buckets: &[Arc<dyn Bucket>], cluster: ClusterId) -> Result<bool, Error> {
+    for bucket in buckets {
+        if Directory::new(bucket, cluster).has_points().await.map_err(failed)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Applies the checks for a new node, which a start with an existing store omits.

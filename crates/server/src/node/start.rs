@@ -9,7 +9,7 @@ use super::heal::{cleanup, cooldown};
 use super::peers::Peers;
 use super::ports::{self, Addresses};
 use super::quarantine::Loss;
-use super::restore::directory::{end_standby, prepare_start};
+use super::restore::directory::{end_standby, prepare_start, warn_of_retired};
 use super::services::{self, AuthSources};
 use super::startup::Startup;
 use super::storage::{self, Storage};
@@ -65,6 +65,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     };
     let (config, admission) = (&context.config, Admission::new(&context, &peers.discovery, &clients));
     storage::check_permissions(config);
+    warn_of_retired(&config.data_dir);
     end_standby(&config.data_dir).map_err(StartError::System)?;
     let registration = storage.as_ref().map(|open| open.registration).unwrap_or_default();
     let info = node_info(config, &addresses, registration);
@@ -132,6 +133,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     )
     .await?;
     tasks.spawn(watch::peers(Arc::clone(&broker), Arc::clone(&transport), context.phases.clone()));
+    tasks.spawn(watch::health(Arc::clone(&broker), context.phases.clone()));
     report_started(&context, &addresses, &storage);
     Ok(Node {
         broker,

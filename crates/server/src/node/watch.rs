@@ -108,6 +108,21 @@ pub(super) async fn peers(broker: Arc<Broker>, transport: Arc<PeerTransport>, ph
     }
 }
 
+/// Exports the health checks.
+pub(super) async fn health(broker: Arc<Broker>, phases: Phases) {
+    const INTERVAL: std::time::Duration = std::time::Duration::from_secs(15);
+    let export = async {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            broker.export_health().await;
+        }
+    };
+    tokio::select! {
+        () = phases.reached(Phase::Draining) => {}
+        () = export => {}
+    }
+}
+
 /// Updates the members, unless the routes only repeat the configuration.
 pub(super) fn apply_routes(broker: &Broker, transport: &PeerTransport) {
     let routes = broker.routes();

@@ -94,7 +94,7 @@ impl Levels {
 pub fn start(log: &Log) -> Result<Levels, String> {
     let filter = filter(&log.level)?;
     // A second start, in tests that share a process, keeps the first.
-    let (subscriber, levels) = subscriber(filter, log.format, || LogWriter);
+    let (subscriber, levels) = subscriber(filter, log.format, LogWriter(tracing::Level::INFO));
     subscriber.try_init().ok();
     output::set_drop_notice(match log.format {
         LogFormat::Text => |lines: u64| drop_notice(LogFormat::Text, lines),

@@ -6,9 +6,9 @@ use super::selection::{Search, find_cluster, with_remedies};
 use super::{Coordinators, RETRY_TIME, SHARDS_AT_ONCE, restored_term};
 use crate::archive::point::Point;
 use crate::archive::replay::{Archive, Source, write};
-use crate::archive::state::{self, ClusterRestore};
+use crate::archive::state::{self, ClusterRestore, Failover};
 use crate::archive::verify::Depth;
-use crate::archive::{Error, PointSummary, VERIFY_BYTES};
+use crate::archive::{Error, PointSummary, VERIFY_BYTES, setting};
 use crate::core::objects::{Budget, Objects};
 use crate::core::pool::Pool;
 use crate::recovery::amend::Amendment;
@@ -23,6 +23,7 @@ use flotilla_types::{ClusterId, FeatureLevel, Offset, PartitionId, ShardId, Time
 use futures::future::{try_join, try_join_all};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The most topics whose replication factor is recorded individually. The others get the highest.
 const FACTORS_MAX: usize = 2_000;
@@ -40,6 +41,8 @@ pub struct RestoreCluster {
     pub find_losses: bool,
     /// Reads the chunks that an earlier restore has copied, and replaces the corrupt ones.
     pub verify_copies: bool,
+    /// Lets the cluster become writable as soon as it has its replicas.
+    pub failover: Option<Failover>,
 }
 
 /// A selected restore point. Nothing has been written.
@@ -59,6 +62,8 @@ pub struct ClusterPlan {
     pub losses: Vec<String>,
     /// The number of a later point that was skipped because it is partial.
     pub skipped_partial: Option<u64>,
+    /// The source's `archive.interval`, if the point records it.
+    pub interval: Option<Duration>,
     objects: Objects,
     stored: Point,
     request: RestoreCluster,
@@ -143,6 +148,7 @@ pub async fn plan(bucket: Arc<dyn Bucket>, request: RestoreCluster) -> Result<Cl
             .collect(),
         losses,
         skipped_partial,
+        interval: stored.interval_ms.map(Duration::from_millis),
         objects: objects.retrying_for(RETRY_TIME),
         stored,
         request,
@@ -277,7 +283,9 @@ impl ClusterPlan {
             target.finish(Seed { shard, ..first }, state.clone(), &amendment).await?;
         }
         target.remove(ShardId::CONTROLLER).await?;
-        self.write_controller(controller, store, first, node).await?;
+        let has_losses = !self.losses.is_empty() || !progress.losses.is_empty();
+        let failover = self.request.failover.map(|asked| if has_losses { Failover::Unplanned } else { asked });
+        self.write_controller(controller, store, (first, node), failover).await?;
         Ok(RestoreProgress { obsolete: obsolete.into_inner(), ..progress })
     }
 
@@ -285,15 +293,15 @@ impl ClusterPlan {
         &self,
         mut state: State,
         store: &dyn Store,
-        seed: Seed,
-        node: NodeSpec,
+        (seed, node): (Seed, NodeSpec),
+        failover: Option<Failover>,
     ) -> Result<(), Error> {
         let (identity, applied) = (store.identity(), state.applied().unwrap_or_default());
         let controller = state.controller().expect("shard 0 is the controller");
         let of_source = controller.settings().keys().filter(|name| name.starts_with(state::PREFIX));
         let mut settings: BTreeMap<_, _> = of_source.map(|name| (name.clone(), None)).collect();
-        settings.insert(state::CLUSTER_RESTORE.to_owned(), Some(state::encode(&self.record(controller))));
-        settings.insert(state::ORIGIN.to_owned(), Some(state::encode(&self.source)));
+        settings.insert(state::CLUSTER_RESTORE.name.to_owned(), Some(setting::encode(&self.record(controller, failover))));
+        settings.insert(state::ORIGIN.name.to_owned(), Some(setting::encode(&self.source)));
         settings.insert(RESTORED_BELOW.to_owned(), Some(applied.index.next().to_string()));
         let cluster = RestoredCluster { id: identity.cluster, node, store: identity.store, settings };
         state.restore_controller(seed.term, &cluster).map_err(|broken| Error::Refused(broken.to_string()))?;
@@ -302,7 +310,7 @@ impl ClusterPlan {
     }
 
     /// The source may itself be a restored cluster that has not reached its replication factors.
-    fn record(&self, controller: &Controller) -> ClusterRestore {
+    fn record(&self, controller: &Controller, failover: Option<Failover>) -> ClusterRestore {
         let pending = super::finish::wanted_factors(controller);
         let factors: Vec<(u64, u32)> = (controller.topics().values())
             .map(|topic| {
@@ -316,6 +324,7 @@ impl ClusterPlan {
             source: self.source,
             point: self.stored.number,
             time: self.stored.time,
+            failover,
             replication_factor: highest,
             replication_factors: factors
                 .into_iter()

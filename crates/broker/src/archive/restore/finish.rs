@@ -1,21 +1,28 @@
 //! Restores the replication factors of restored topics, and makes them writable when an operator finishes the restore.
+//! A failover finishes itself.
 
+use crate::archive::setting::{self, Setting};
+use crate::archive::state::Failover;
 use crate::archive::status::{RestoreStatus, restores};
 use crate::archive::{Archiver, Error, state};
-use crate::core::control::{self, ControllerLeader};
+use crate::core::control::{self, ControllerLeader, ShardLeader};
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::placement;
 use crate::routes::RESTORED_BELOW;
 use flotilla_machine::controller::{Controller, Topic, topic_restore_setting};
-use flotilla_types::{LogIndex, ShardId, TimestampMs, TopicId, TopicName};
+use flotilla_types::{FeatureLevel, LogIndex, ShardId, TimestampMs, TopicId, TopicName};
+use futures::future::try_join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Shorter, because producers wait for a failover.
+const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const PARTITIONS_AT_ONCE: usize = 256;
 /// The most topics that a report names.
 const EXPIRING_MAX: usize = 100;
 /// The setting with the topics that were finished with too few replicas, and the most that fit in it.
-const SHORT_TOPICS: &str = "archive.short_topics";
+pub(in crate::archive) const SHORT_TOPICS: Setting<ShortTopics> = Setting::new("archive.short_topics");
 const SHORT_TOPICS_MAX: usize = 3000;
 
 /// The replication factor that each topic has reached, and the one that it had before its restore.
@@ -44,6 +51,19 @@ pub struct FinishReport {
 }
 
 declare_request! {
+    /// Makes a partition skip the offsets that the source may have assigned after the point.
+    struct StartHistory { shard: ShardId, empty_since: TimestampMs }
+    wire: Wire::new("StartHistory", "StartedHistory"),
+    leader: ShardLeader = |request| ShardLeader(request.shard),
+    retry: |_| Retry::Safe,
+    handle: |request, archiver: &Archiver| -> bool {
+        let (core, StartHistory { shard, empty_since }) = (&archiver.core, request);
+        let shard = core.led(shard).ok_or_else(|| control::Error::shard_unavailable(shard, "leadership moved"))?;
+        core.outcome(&shard, flotilla_machine::Command::StartHistory { empty_since }).await.map(|_| true)
+    }
+}
+
+declare_request! {
     /// Ends the restore of a topic, or of the cluster.
     struct FinishRestore { topic: Option<TopicName> }
     wire: Wire::new("FinishRestore", "FinishedRestore"),
@@ -58,17 +78,17 @@ declare_request! {
         archiver.record_short_topics(factors).await?;
         let settings = match id {
             Some(id) => vec![topic_restore_setting(id)],
-            None => vec![RESTORED_BELOW.to_owned(), state::CLUSTER_RESTORE.to_owned()],
+            None => vec![RESTORED_BELOW.to_owned(), state::CLUSTER_RESTORE.name.to_owned()],
         };
         for name in settings {
-            state::set(core, &name, None).await?;
+            setting::set(core, &name, None).await?;
         }
         Ok(core.version())
     }
 }
 
 pub(in crate::archive) fn short_topics(controller: &Controller) -> ShortTopics {
-    still_short(controller, state::read(controller, SHORT_TOPICS).unwrap_or_default())
+    still_short(controller, SHORT_TOPICS.get_or_default(controller))
 }
 
 /// Drops the topics that were deleted, have their factor, or whose factor an operator has lowered.
@@ -98,6 +118,7 @@ impl Archiver {
     ) -> Result<FinishReport, Error> {
         let core = &self.core;
         core.freshen().await?;
+        core.read_controller(state::check)??;
         let routes = core.routes();
         let all = core.read_controller(|controller| restores(controller, &routes))?;
         let Some(restore) = all.iter().find(|restore| restore.topic.as_ref() == topic).cloned() else {
@@ -130,6 +151,7 @@ impl Archiver {
         let is_finished =
             !dry_run && restore.partitions == if force { restore.readable } else { restore.replicated };
         if is_finished {
+            self.start_histories(&restore).await?;
             let version = self.call(FinishRestore { topic: topic.cloned() }).await?;
             core.spread(version).await;
             tracing::info!(topic = topic.map(TopicName::as_str), point = restore.point, "finished a restore");
@@ -137,23 +159,53 @@ impl Archiver {
         Ok(FinishReport { restore, is_finished, expiring })
     }
 
+    /// Covers the partitions of a restore that may have lost records.
+    async fn start_histories(&self, restore: &RestoreStatus) -> Result<(), Error> {
+        let (routes, mut requests) = (self.core.routes(), Vec::new());
+        let (cluster, by_topic) = self.core.read_controller(|of| (state::cluster_restore(of), state::topic_restores(of)))?;
+        let is_whole = restore.topic.is_none() && cluster.is_some_and(|of| of.failover == Some(Failover::Planned));
+        for topic in routes.topics.values().filter(|_| routes.level >= FeatureLevel::V0_4) {
+            let is_included = match &restore.topic {
+                Some(name) => *name == topic.name,
+                None => topic.is_restoring && !by_topic.contains_key(&topic.id),
+            };
+            if is_included && !(is_whole && topic.resolved.archive) {
+                let empty_since = topic.created_at.min(restore.time);
+                requests.extend(topic.partitions.iter().map(|placed| StartHistory { shard: placed.shard, empty_since }));
+            }
+        }
+        for step in requests.chunks(PARTITIONS_AT_ONCE) {
+            let mut calls = Vec::new();
+            for request in step {
+                calls.push(self.call(request.clone()));
+            }
+            try_join_all(calls).await?;
+        }
+        Ok(())
+    }
+
     pub(in crate::archive) async fn run_replication(&self) {
         let mut routes = self.core.watch_routes();
         loop {
-            let is_restoring = routes.borrow_and_update().topics.totals().restoring_topics > 0;
+            let is_failover = self.core.read_controller(state::cluster_restore).is_ok_and(|of| of.is_some_and(|of| of.failover.is_some()));
+            let is_restoring = is_failover || routes.borrow_and_update().topics.totals().read_only_topics > 0;
             let is_short =
-                self.core.read_controller(|of| of.settings().contains_key(SHORT_TOPICS)).unwrap_or(false);
+                self.core.read_controller(|of| of.settings().contains_key(SHORT_TOPICS.name)).unwrap_or(false);
             if !is_restoring && !is_short {
                 if routes.changed().await.is_err() {
                     return;
                 }
                 continue;
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            if self.core.led(ShardId::CONTROLLER).is_some()
-                && let Err(error) = Box::pin(self.add_replicas()).await
-            {
+            tokio::time::sleep(if is_failover { FAILOVER_CHECK_INTERVAL } else { CHECK_INTERVAL }).await;
+            if self.core.led(ShardId::CONTROLLER).is_none() {
+                continue;
+            }
+            if let Err(error) = Box::pin(self.add_replicas()).await {
                 tracing::warn!(%error, "cannot add replicas to restored topics yet");
+            }
+            if is_failover && let Err(error) = Box::pin(self.finish(None, false, false)).await {
+                tracing::warn!(%error, "cannot finish the failover yet");
             }
         }
     }
@@ -165,7 +217,7 @@ impl Archiver {
                 .read_controller(|controller| *topics = still_short(controller, std::mem::take(topics)))
                 .ok();
         };
-        self.update(SHORT_TOPICS, update).await
+        self.update(&SHORT_TOPICS, update).await
     }
 
     /// Raises each loaded topic to its replication factor, as far as the active nodes allow.

@@ -4,6 +4,7 @@ use super::PLAN_RETRY_TIME;
 use crate::archive::Error;
 use crate::archive::point::{self, Point};
 use crate::archive::replay::Archive;
+use crate::archive::succession::Directory;
 use crate::core::objects::Objects;
 use flotilla_store::Bucket;
 use flotilla_types::format::rfc3339;
@@ -114,7 +115,9 @@ pub(super) async fn find_cluster(
     for (objects, numbers) in &found {
         let newest = Point::load(objects, numbers[numbers.len() - 1]).await;
         let description = newest.map_or_else(|error| error.to_string(), |point| describe(&point));
-        choices.push(format!("{} ({description})", objects.cluster()));
+        let successor = Directory(objects.clone()).successor().await.ok().flatten();
+        let successor = successor.map_or(String::new(), |of| format!(", replaced by {}", of.cluster));
+        choices.push(format!("{} ({description}{successor})", objects.cluster()));
     }
     let choices = choices.join(", ");
     Err(match wanted {

@@ -9,7 +9,7 @@ use crate::archive::point::{self, Point, PointTopic};
 use crate::archive::replay::Archive;
 use crate::archive::state::{self, TopicRestore};
 use crate::archive::verify::Depth;
-use crate::archive::{Archiver, Error, PointSummary};
+use crate::archive::{Archiver, Error, PointSummary, setting};
 use crate::core::control::{self, ControllerLeader, ShardLeader, read_state};
 use crate::forward::{
     Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
@@ -307,7 +307,7 @@ impl Archiver {
             return Ok((None, replication_factor));
         }
         let term: Term = restored_term(&point);
-        let source = state::encode(&TopicRestore {
+        let source = setting::encode(&TopicRestore {
             source,
             point: point.number,
             time: point.time,

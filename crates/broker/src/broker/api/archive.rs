@@ -1,6 +1,6 @@
 //! The archive: its status and restore points, and restores.
 
-use crate::admin;
+use crate::admin::{self, Trim};
 use crate::archive::restore::{FinishReport, RestoreTopic, RestoredTopic};
 use crate::archive::{self, ArchiveStatus, PointPage, VerifyPage};
 use crate::broker::Broker;
@@ -61,22 +61,48 @@ impl Broker {
     pub async fn back_up_before_deletion(&self, context: &Context, name: &TopicName) -> bool {
         let is_needed = self.core.objects.is_some()
             && self.core.permit(context, self.needs_to_delete(context, name)).is_ok()
-            && self
-                .routes()
-                .topics
-                .get(name)
-                .is_some_and(|topic| topic.resolved.archive && !topic.is_restoring);
+            && self.routes().topics.get(name).is_some_and(|topic| topic.resolved.archive && !topic.is_read_only());
         if is_needed {
-            let timeout = context.remaining(self.core.clock.monotonic(), 2 * DELETION_WAIT) / 2;
-            self.archiver.flush_before(&format!("the deletion of topic {name}"), timeout).await;
+            self.back_up(context, &format!("the deletion of topic {name}")).await;
         }
         is_needed
+    }
+
+    /// Waits for a restore point, unless this node knows that the last one has the records.
+    pub(super) async fn back_up_before_trim(&self, context: &Context, trims: &[Trim]) {
+        let routes = self.routes();
+        let lacks_records = |trim: &Trim| {
+            let (topic, placed) = routes.find(&trim.topic, trim.partition, None).ok()?;
+            let archived = self.core.archived_end(topic, placed.shard).filter(|_| !topic.is_read_only())?;
+            let end = trim.before.or_else(|| Some(self.core.led(placed.shard)?.progress().high_watermark));
+            Some(end.is_none_or(|end| end > archived))
+        };
+        if let Some(trim) = trims.iter().find(|trim| lacks_records(trim) == Some(true)) {
+            self.back_up(context, &format!("a trim of topic {}", trim.topic)).await;
+        }
+    }
+
+    async fn back_up(&self, context: &Context, action: &str) {
+        let timeout = context.remaining(self.core.clock.monotonic(), 2 * DELETION_WAIT) / 2;
+        self.archiver.flush_before(action, timeout).await;
     }
 
     /// Continues with a bucket that has lost the cluster's last objects, or that another cluster has used.
     #[gate(needs = [self.archive_need(context)], audit)]
     pub async fn adopt_archive(&self, context: &Context) -> Result<(), admin::Error> {
         self.archived(self.archiver.adopt().await)
+    }
+
+    /// Makes the cluster read-only. After `grace`, it writes its last restore point, for which the caller polls the status.
+    #[gate(needs = [self.archive_need(context)], audit)]
+    pub async fn retire_cluster(&self, context: &Context, grace: Duration) -> Result<(), admin::Error> {
+        self.archived(self.archiver.retire(grace).await)
+    }
+
+    /// Makes a retired cluster writable again. If it has a successor, that requires `force`.
+    #[gate(needs = [self.archive_need(context)], audit, new = Fields::new().with("force", force))]
+    pub async fn resume_cluster(&self, context: &Context, force: bool) -> Result<(), admin::Error> {
+        self.archived(self.archiver.resume(force).await)
     }
 
     /// Lets a restore point from before a forced recovery expire.

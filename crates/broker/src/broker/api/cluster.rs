@@ -58,6 +58,7 @@ impl Broker {
         audit, new = values::trims(&trims))]
     pub async fn trim(&self, context: &Context, trims: Vec<Trim>) -> Result<Vec<TrimFailed>, admin::Error> {
         let count = trims.len();
+        self.back_up_before_trim(context, &trims).await;
         let failed = self.admin.trim(context, trims).await?;
         if let Some(first) = failed.first().filter(|_| failed.len() == count) {
             audit.fail(&admin::Error::remote(first.failure.clone()));

@@ -137,6 +137,7 @@ impl Broker {
                 "records of topic {name} cannot be deleted, because its cleanup.policy is compact; add delete to the policy"
             ))));
         }
+        self.back_up_before_trim(context, std::slice::from_ref(trim)).await;
         self.admin.trim_partition(context, trim).await
     }
 }

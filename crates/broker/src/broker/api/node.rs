@@ -118,6 +118,11 @@ impl Broker {
         health::groups_away(&self.core)
     }
 
+    /// Evaluates the health checks for the metric `flotilla_health_status`.
+    pub async fn export_health(&self) {
+        health::export(&self.admin).await;
+    }
+
     /// The cluster's health for a quarantined node, which has authorized its own caller. `None` if this node stops.
     pub async fn health_for_peer(&self) -> Option<Health> {
         // On the broker's threads: the calling thread may be needed for consensus.

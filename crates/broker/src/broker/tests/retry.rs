@@ -347,6 +347,9 @@ async fn every_request_follows_its_retry_rule() {
     let archiver = &*broker.archiver;
     table.row(archiver, archive::flush::RequestPoint, &CONTROLLER_READ).await;
     table.row(archiver, archive::adoption::AdoptArchive, &CONTROLLER_WRITE).await;
+    table.row(archiver, sample::<archive::restore::finish::StartHistory>(), &PARTITION_READ).await;
+    table.row(archiver, sample::<archive::retirement::RetireCluster>(), &CONTROLLER_WRITE).await;
+    table.row(archiver, sample::<archive::retirement::ResumeCluster>(), &CONTROLLER_WRITE).await;
     table.row(archiver, sample::<archive::adoption::FindAbsentChunk>(), &PARTITION_READ).await;
     table.row(archiver, sample::<archive::findings::RecordFindings>(), &CONTROLLER_READ).await;
     table.row(archiver, sample::<archive::retention::ReleasePoint>(), &CONTROLLER_READ).await;

@@ -744,6 +744,10 @@ impl Samples {
         let find = identity::FindObjects { pack: of(&head["pack"]), chunks: of(json!([[1024, chunks[0]]])) };
         self.add("FindObjects", find, true);
         self.add("AdoptArchive", adoption::AdoptArchive, 44);
+        self.add("StartHistory", finish::StartHistory { shard: of(1024), empty_since: 5 }, true);
+        self.add("RetireCluster", crate::archive::retirement::RetireCluster { grace_ms: 2000 }, 47);
+        self.add("ResumeCluster", crate::archive::retirement::ResumeCluster { force: false }, 48);
+        self.add("AwaitFrozen", crate::archive::retirement::AwaitFrozen { limit_ms: 100 }, true);
         self.add("FindAbsentChunk", adoption::FindAbsentChunk { shard: of(1024) }, &chunks[0]);
         let found = [json!({"Log": 6}), json!({"Chunk": [1024, chunks[0]]})]
             .map(|object| json!({"object": object, "why": "lost", "point": 0}));

@@ -57,6 +57,7 @@ impl Core {
             error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
             ProposeError::Broken { why } => Error::Refused(why),
             ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
+            ProposeError::Frozen => Error::remote(crate::routes::retired_failure()),
             error => Error::shard_unavailable(shard, error.to_string()),
         }
     }

@@ -1,6 +1,7 @@
 //! The state of a shard as its leader reports it.
 
 use flotilla_machine::partitions::Partition;
+use flotilla_types::skipped::SkippedOffsets;
 use flotilla_types::{LogIndex, NodeId, Offset, ShardId, Term};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -20,6 +21,8 @@ pub(crate) struct StateDto {
     pub compaction: Option<Compacted>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote_end: Option<Offset>,
+    #[serde(default, skip_serializing_if = "SkippedOffsets::is_empty")]
+    pub skipped: SkippedOffsets,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -4,6 +4,7 @@ use super::reports::{NodeReport, REPORT_TIMEOUT};
 use super::shard_state::{ReplicaDto, Role, StateDto};
 use crate::core::Core;
 use crate::forward::{Wire, declare_request};
+use flotilla_types::skipped::SkippedOffsets;
 use flotilla_types::{FeatureLevel, LogIndex, NodeId, Offset, ShardId, Term};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -61,6 +62,7 @@ impl Summary {
                 size_bytes: 0,
                 compaction: None,
                 remote_end: None,
+                skipped: SkippedOffsets::default(),
             }));
         }
         report

@@ -132,6 +132,8 @@ pub struct Position {
     pub committed: Option<u64>,
     /// What comes after the last readable record; `None` = the partition's leader cannot be asked.
     pub end: Option<u64>,
+    /// The first offset that is not consumed, if the end is known.
+    pub next: Option<u64>,
     /// Records not consumed: from what was committed, or from the log's start, to the end.
     pub lag: Option<u64>,
     /// How long the first of these has been there.

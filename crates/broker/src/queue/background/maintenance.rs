@@ -81,7 +81,7 @@ impl QueueManager {
         if queue.read_state(|state| state.dead().next().is_some()).unwrap_or(false) {
             self.spawn_dead_lettering((queue.id(), queue.group.clone()));
         }
-        if queue.group.as_str() == LETTERS_GROUP && !queue.is_restoring() {
+        if queue.group.as_str() == LETTERS_GROUP && !queue.is_read_only() {
             self.trim_handled(queue);
         }
         let now = self.clock.monotonic();
@@ -90,7 +90,7 @@ impl QueueManager {
         overdue.retain(|(offset, ..)| {
             queue.read_state(|state| state.pending(*offset).is_none()).unwrap_or(true)
         });
-        if !overdue.is_empty() && !queue.is_restoring() {
+        if !overdue.is_empty() && !queue.is_read_only() {
             let queue = Arc::clone(queue);
             self.background
                 .spawn(async move { queue.expire_leases(overdue, now.plus(EXPIRY_BACKOFF)).await });

@@ -46,7 +46,7 @@ impl QueueManager {
         let mut backoff = BACKOFF_MIN;
         while !self.is_draining() {
             let Ok(queue) = self.queue_partition(*shard, group, false).await else { return };
-            if queue.is_restoring() {
+            if queue.is_read_only() {
                 return;
             }
             // Wait until the proposals of a failed attempt are applied. A late one could otherwise settle a record that

@@ -1,4 +1,4 @@
-//! Queue groups of a restored topic deliver, expire and dead-letter nothing until the restore is finished.
+//! Queue groups deliver, expire and dead-letter nothing while their topic is being restored, or the cluster is retired.
 
 use crate::forward::RequestError;
 use crate::queue::QueueManager;
@@ -14,7 +14,7 @@ impl QueueManager {
     pub(in crate::queue) async fn run_restore_wakeups(&self) {
         let mut routes = self.watch_routes();
         loop {
-            let has_restore = routes.borrow_and_update().topics.totals().restoring_topics > 0;
+            let has_restore = routes.borrow_and_update().topics.totals().read_only_topics > 0;
             if routes.changed().await.is_err() {
                 return;
             }

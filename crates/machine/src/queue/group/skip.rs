@@ -45,6 +45,14 @@ impl Queue {
         parts
     }
 
+    /// Closes a range without records.
+    pub(in crate::queue) fn close_unused(&mut self, (from, to): Run, touched: &mut Touched) {
+        let from = self.next_open(from);
+        if from < to {
+            self.close((from, to), touched);
+        }
+    }
+
     pub(in crate::queue) fn skip(
         &mut self,
         step: &Step<'_>,

@@ -8,17 +8,19 @@
 //! An update has a [`savepoint`] instead of `restoring`, so a node can always start on a directory that was once complete.
 
 use crate::identity::files;
-use flotilla_broker::store::aside::Replaceable;
-use flotilla_broker::store::{Expected, Identity, savepoint};
+use flotilla_broker::store::aside::{RETIRED_PREFIX, Replaceable};
+use flotilla_broker::store::{Expected, Identity, OpenMode, savepoint};
 use flotilla_types::ClusterId;
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "restoring";
 const SOURCE_FILE: &str = "restored";
 /// The files that an empty directory may have.
-const IGNORED: [&str; 6] = ["lock", "lost+found", FILE, "restoring.new", SOURCE_FILE, "restored.new"];
+const IGNORED: [&str; 8] =
+    ["lock", "lost+found", FILE, "restoring.new", SOURCE_FILE, "restored.new", super::site::FILE, "site.new"];
 
 /// Discards an interrupted update. Fails if the first restore is incomplete.
 pub(in crate::node) fn prepare_start(data_dir: &Path) -> Result<(), String> {
@@ -103,6 +105,34 @@ pub(super) fn finish(data_dir: &Path) -> Result<(), String> {
     }
 }
 
+pub(super) fn create(data_dir: &Path) -> Result<(), String> {
+    let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(data_dir);
+    created.map_err(|error| format!("cannot create {}: {error}", data_dir.display()))
+}
+
+/// Moves the store of a cluster into a subdirectory. Fails while a node uses it.
+pub(super) fn set_aside(data_dir: &Path, found: &Identity) -> Result<PathBuf, String> {
+    let expected = Expected { path: data_dir.to_owned(), cluster: found.cluster, node: found.node, mode: OpenMode::Existing };
+    Replaceable::lock(&expected).and_then(|locked| locked.retire()).map_err(|error| error.to_string())
+}
+
+/// Whether [`set_aside`] was interrupted.
+pub(super) fn is_partly_aside(data_dir: &Path, cluster: ClusterId) -> bool {
+    data_dir.join(format!("{RETIRED_PREFIX}{cluster}")).exists()
+}
+
+/// Nothing deletes the stores of replaced clusters, because they can have records that no restore point has.
+pub(in crate::node) fn warn_of_retired(data_dir: &Path) {
+    let paths = fs::read_dir(data_dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    for path in paths.filter(|path| is_retired(path)) {
+        tracing::warn!(path = %path.display(), "the data of a replaced cluster takes space; delete it when you no longer need it");
+    }
+}
+
+fn is_retired(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(RETIRED_PREFIX))
+}
+
 fn content(data_dir: &Path) -> Result<Vec<PathBuf>, String> {
     let listed: io::Result<Vec<PathBuf>> = fs::read_dir(data_dir)
         .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect());
@@ -110,7 +140,7 @@ fn content(data_dir: &Path) -> Result<Vec<PathBuf>, String> {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         listed => listed.map_err(|error| format!("cannot read {}: {error}", data_dir.display()))?,
     };
-    paths.retain(|path| !IGNORED.iter().any(|name| path.ends_with(name)));
+    paths.retain(|path| !IGNORED.iter().any(|name| path.ends_with(name)) && !is_retired(path));
     paths.sort();
     Ok(paths)
 }

@@ -4,8 +4,12 @@ use crate::config::Config;
 use crate::output;
 use flotilla_broker::NodeSpec;
 use flotilla_broker::archive::restore::cluster::{ClusterPlan, RestoreProgress};
+use flotilla_broker::store::Identity;
+use flotilla_types::duration::format_age;
 use flotilla_types::format::{rfc3339, size};
-use flotilla_types::{ClusterId, NodeId};
+use flotilla_types::time::SystemClock;
+use flotilla_types::{Clock, ClusterId, NodeId};
+use std::path::Path;
 use std::time::Duration;
 
 /// The restore continues if the output is closed.
@@ -16,10 +20,11 @@ pub(super) fn print(text: &str) {
 pub(super) fn plan(plan: &ClusterPlan) -> String {
     let point = &plan.point;
     let mut text = format!(
-        "Restore point {} of cluster {}\n  time        {}\n  topics      {}\n  partitions  {}",
+        "Restore point {} of cluster {}\n  time        {}\n  age         {}\n  topics      {}\n  partitions  {}",
         point.number,
         plan.source,
         rfc3339(point.time),
+        format_age(age(plan)),
         point.topics,
         point.partitions
     );
@@ -73,9 +78,26 @@ pub(super) fn next_steps(configured: &Config, cluster: ClusterId, node: &NodeSpe
          cluster_id = \"{cluster}\"\n       \
          join = [\"{}\"]{node_id}\n  \
          2. Start this node.\n  \
-         3. Start the other nodes with empty data directories and without --init. They join, and receive replicas.\n  \
+         3. Start the other nodes with empty data directories, without a restore or --init. They join, and receive replicas.\n  \
          4. Check the data, which is read-only until you run: flotilla archive finish\n  \
          5. Restart the clients.",
         node.peer
+    )
+}
+
+pub(super) fn age(plan: &ClusterPlan) -> Duration {
+    Duration::from_millis(SystemClock::new().wall().saturating_sub(plan.point.time).max(0).unsigned_abs())
+}
+
+pub(super) fn set_aside(found: &Identity, path: &Path) {
+    print(&format!("Moved the data of cluster {} to {}. Delete it when you no longer need it.", found.cluster, path.display()));
+}
+
+pub(super) fn failover_steps(cluster: ClusterId, has_restored: bool, no_start: bool) -> String {
+    let role = if has_restored { "is the first of" } else { "belongs to" };
+    let start = if no_start { "Start it, and run" } else { "Run" };
+    format!(
+        "This node {role} cluster {cluster}. {start} `flotilla-server failover` on the other nodes of this site.\n\
+         The cluster becomes writable when its partitions have their replicas. Then restart the clients with its addresses."
     )
 }

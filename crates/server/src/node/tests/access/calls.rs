@@ -209,6 +209,8 @@ fn cluster() -> Vec<Row> {
             Code::Ok,
         ),
         row("Cluster/DrainNode", drain, &[("alter", "cluster")], Code::NotFound),
+        row("Cluster/RetireCluster", v1::RetireClusterRequest::default(), ADMIN, Code::InvalidArgument),
+        row("Cluster/ResumeCluster", v1::ResumeClusterRequest::default(), ADMIN, Code::Ok),
         row("Cluster/AdoptArchive", v1::AdoptArchiveRequest {}, ADMIN, Code::InvalidArgument),
         row(
             "Cluster/ReleaseRestorePoint",

@@ -1,0 +1,113 @@
+//! The two objects in a cluster's directory through which another site takes over from it.
+//!
+//! | object | writer | meaning |
+//! | --- | --- | --- |
+//! | `retired` | the cluster | it accepts no change, and this restore point has everything |
+//! | `successor` | a failover | this cluster replaces it |
+//!
+//! `successor` is created only if it is absent, so one failover wins. A failover creates it and then reads `retired`, and a
+//! cluster that resumes deletes `retired` and then reads `successor`. One of them therefore notices the other.
+
+use super::Error;
+use super::point;
+use super::setting::encode;
+use crate::core::objects::Objects;
+use flotilla_store::bucket::Cause;
+use flotilla_store::{Bucket, PutMode};
+use flotilla_types::{ClusterId, NodeId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+
+const RETIRED: &str = "retired";
+/// The name of the object that a failover writes.
+pub const SUCCESSOR: &str = "successor";
+/// Every node of a running cluster checks this often whether it has a successor.
+pub const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Serialize, Deserialize)]
+struct Retired {
+    point: u64,
+}
+
+/// A cluster that has taken over from another, or is about to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Successor {
+    /// Its id.
+    pub cluster: ClusterId,
+    /// The node that restores the point.
+    pub node: NodeId,
+    /// The peer addresses of that node, and then of the others that it knows.
+    pub peers: Vec<String>,
+}
+
+/// The directory of one cluster in a bucket.
+#[derive(Clone, Debug)]
+pub struct Directory(pub(in crate::archive) Objects);
+
+impl Directory {
+    /// Makes no request.
+    pub fn new(bucket: &Arc<dyn Bucket>, cluster: ClusterId) -> Self {
+        Self(Objects::new(Arc::clone(bucket), cluster))
+    }
+
+    /// The clusters that have a restore point.
+    pub async fn list(bucket: &Arc<dyn Bucket>) -> Result<Vec<ClusterId>, Error> {
+        let mut clusters = Vec::new();
+        for name in bucket.list_directories().await? {
+            if let Ok(cluster) = name.parse().map(ClusterId)
+                && Self::new(bucket, cluster).has_points().await?
+            {
+                clusters.push(cluster);
+            }
+        }
+        Ok(clusters)
+    }
+
+    /// Whether the cluster has run with this archive.
+    pub async fn has_points(&self) -> Result<bool, Error> {
+        Ok(!point::numbers(&self.0, None).await?.is_empty())
+    }
+
+    /// The cluster that replaces this one.
+    pub async fn successor(&self) -> Result<Option<Successor>, Error> {
+        self.read(SUCCESSOR).await
+    }
+
+    /// The number of the last restore point, if the cluster is retired.
+    pub async fn last_point(&self) -> Result<Option<u64>, Error> {
+        let Some(Retired { point }) = self.read(RETIRED).await? else { return Ok(None) };
+        // A deposed leader may have written the object after the cluster has resumed.
+        Ok(point::numbers(&self.0, Some(point)).await?.is_empty().then_some(point))
+    }
+
+    /// Records a successor unless there is one. Returns the one that is recorded.
+    pub async fn claim(&self, successor: &Successor) -> Result<Successor, Error> {
+        let created = self.0.put(SUCCESSOR, vec![encode(successor).into()], PutMode::Create).await;
+        match (self.successor().await?, created) {
+            (Some(recorded), _) => Ok(recorded),
+            (None, Err(error)) => Err(error.into()),
+            (None, Ok(())) => Err(Error::Refused(format!("cluster {} has resumed", self.0.cluster()))),
+        }
+    }
+
+    pub(super) async fn set_last_point(&self, point: Option<u64>) -> Result<(), Error> {
+        Ok(match point {
+            Some(point) => self.0.put(RETIRED, vec![encode(&Retired { point }).into()], PutMode::Overwrite).await,
+            None => self.0.delete(&[RETIRED.to_owned()]).await,
+        }?)
+    }
+
+    pub(super) async fn remove_successor(&self) -> Result<(), Error> {
+        Ok(self.0.delete(&[SUCCESSOR.to_owned()]).await?)
+    }
+
+    async fn read<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Error> {
+        match self.0.get(key, None).await {
+            Ok(content) => Ok(Some(serde_json::from_slice(&content).map_err(|why| self.0.corrupt(key, &why))?)),
+            Err(error) if error.cause == Cause::NotFound => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+}

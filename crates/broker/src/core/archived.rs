@@ -1,0 +1,48 @@
+//! How far the archive has the records of this node's partitions, so that none is deleted before a restore point has it.
+
+use super::Core;
+use crate::archive::state;
+use crate::routes::TopicRoute;
+use flotilla_types::{Offset, ShardId};
+use std::collections::BTreeMap;
+
+/// Retention no longer waits for the archive below this multiple of the free space at which producers are refused.
+const SOFT_LIMITS_FREE: u64 = 2;
+
+type Ends = BTreeMap<ShardId, Offset>;
+
+/// The ends of this node's replicas when points were taken. A new process knows none until the next point.
+#[derive(Debug, Default)]
+pub(crate) struct ArchivedEnds {
+    complete: Ends,
+    /// With the number of its point, which may not be complete yet.
+    latest: Option<(u64, Ends)>,
+}
+
+impl Core {
+    pub(crate) fn record_cut(&self, point: u64, ends: Ends) {
+        self.archived_ends().latest = Some((point, ends));
+    }
+
+    /// The offset below which a complete restore point has a partition's records. `None` if the topic is not archived.
+    pub(crate) fn archived_end(&self, topic: &TopicRoute, shard: ShardId) -> Option<Offset> {
+        let is_archived = self.objects.is_some() && topic.resolved.archive;
+        is_archived.then(|| self.archived_ends().complete.get(&shard).copied().unwrap_or_default())
+    }
+
+    /// Like [`Self::archived_end`], unless the disk needs the space.
+    pub(crate) fn retention_limit(&self, topic: &TopicRoute, shard: ShardId) -> Option<Offset> {
+        let has_space = self.disk.usage().free > self.disk.soft_limit().saturating_mul(SOFT_LIMITS_FREE);
+        self.archived_end(topic, shard).filter(|_| has_space)
+    }
+
+    fn archived_ends(&self) -> parking_lot::MutexGuard<'_, ArchivedEnds> {
+        let waits_for = self.notices.archived_ends.lock().latest.as_ref().map(|(point, _)| *point);
+        let complete = waits_for.and_then(|_| self.read_controller(state::progress).ok()?.last_complete);
+        let mut ends = self.notices.archived_ends.lock();
+        if let Some((_, latest)) = ends.latest.take_if(|(point, _)| complete.is_some_and(|of| of.number >= *point)) {
+            ends.complete = latest;
+        }
+        ends
+    }
+}
