@@ -624,3 +624,66 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: [] }
+
+  - name: any health check alerts, but not during a restart
+    interval: 15s
+    input_series:
+      - { series: 'up{job="flotilla", node="1"}', values: '1x100' }
+      - { series: 'flotilla_health_status{node="1", check="nodes", scope="cluster"}', values: '1x20 0x80' }
+      - { series: 'flotilla_health_status{node="1", check="addresses", scope="cluster"}', values: '1x100' }
+      - { series: 'flotilla_health_status{node="1", check="archive", scope="application"}', values: '1x100' }
+      - { series: 'flotilla_health_status{node="1", check="retirement", scope="cluster"}', values: '2x100' }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: FlotillaUnhealthy
+        exp_alerts:
+          - exp_labels: { severity: critical, check: retirement, scope: cluster }
+            exp_annotations:
+              summary: "A health check is unhealthy."
+              runbook: docs/operating/alerts.md#flotillaunhealthy
+      - eval_time: 11m
+        alertname: FlotillaDegraded
+        exp_alerts:
+          - exp_labels: { severity: warning, check: addresses, scope: cluster }
+            exp_annotations:
+              summary: "A health check is degraded."
+              runbook: docs/operating/alerts.md#flotilladegraded
+          - exp_labels: { severity: warning, check: archive, scope: application }
+            exp_annotations:
+              summary: "A health check is degraded."
+              runbook: docs/operating/alerts.md#flotilladegraded
+
+  - name: all targets disappear, and standbys stop
+    interval: 15s
+    input_series:
+      - { series: 'up{job="flotilla", node="1"}', values: '1x4 stale' }
+      - { series: 'flotilla_standby_current{instance="late"}', values: '1x8 0x100' }
+      - { series: 'flotilla_standby_current{instance="stopped"}', values: '1x100' }
+      - { series: 'flotilla_standby_update_timestamp_seconds{instance="stopped"}', values: '0x100' }
+      - { series: 'flotilla_standby_update_timestamp_seconds{instance="current"}', values: '0+15x100' }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: FlotillaAbsent
+        exp_alerts:
+          - exp_labels: { severity: critical, job: flotilla }
+            exp_annotations:
+              summary: "Prometheus has no Flotilla node as a target."
+              runbook: docs/operating/alerts.md#flotillaabsent
+      - eval_time: 3m
+        alertname: FlotillaStandbyLate
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: late }
+            exp_annotations:
+              summary: "A standby has stopped advancing."
+              runbook: docs/operating/alerts.md#flotillastandbylate
+      - eval_time: 16m
+        alertname: FlotillaStandbyLate
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: late }
+            exp_annotations:
+              summary: "A standby has stopped advancing."
+              runbook: docs/operating/alerts.md#flotillastandbylate
+          - exp_labels: { severity: critical, instance: stopped }
+            exp_annotations:
+              summary: "A standby has stopped advancing."
+              runbook: docs/operating/alerts.md#flotillastandbylate

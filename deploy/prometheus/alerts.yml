@@ -23,6 +23,44 @@ groups:
           summary: "A node is not responding to scrapes."
           runbook: docs/operating/alerts.md#flotillanodedown
 
+      # No other alert can fire meanwhile. Kubernetes removes the target of a pod that no longer exists.
+      #
+      # 1. Check that the nodes or pods exist, and that the job's name is `flotilla`.
+      # 2. If this Prometheus monitors only a standby site, remove this rule.
+      - alert: FlotillaAbsent
+        expr: 'absent(up{job="flotilla"})'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Prometheus has no Flotilla node as a target."
+          runbook: docs/operating/alerts.md#flotillaabsent
+
+      # This alert and [FlotillaDegraded](#flotilladegraded) cover every [health check](docs/operating/observing.md#health), which the label `check`
+      # names. Many checks also have an alert that names the node or the group. To be notified once, let that one inhibit these two.
+      #
+      # 1. Run `flotilla cluster health`, which shows the cause.
+      # 2. For `retirement`, complete the [failover](docs/operating/archive.md#failover) and stop these nodes.
+      - alert: FlotillaUnhealthy
+        expr: 'max by (check, scope) (flotilla_health_status) == 2'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A health check is unhealthy."
+          runbook: docs/operating/alerts.md#flotillaunhealthy
+
+      # Run `flotilla cluster health`, which shows the cause. With `scope="application"`, route the alert to the owner of the group, schedule
+      # or restored topic that the check names.
+      - alert: FlotillaDegraded
+        expr: 'max by (check, scope) (flotilla_health_status) == 1'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A health check is degraded."
+          runbook: docs/operating/alerts.md#flotilladegraded
+
       # A majority of their replicas are down, unreachable or unable to write. The alert also fires if every node in service is
       # [isolated](docs/operating/failures.md#network-partitions).
       #
@@ -790,3 +828,17 @@ groups:
         annotations:
           summary: "The archive has missing or corrupt objects that the cluster has not repaired."
           runbook: docs/operating/alerts.md#flotillaarchivedamaged
+
+      # Its last update failed or found a late point, or none has ended for 15 minutes. A failover would lose everything since
+      # `flotilla_standby_point_timestamp_seconds`. The node exporter reads these metrics from the [standby's](docs/operating/archive.md#warm-standby) file.
+      #
+      # 1. Run `journalctl -u flotilla-standby -n 20` on the standby, and `systemctl status flotilla-standby.timer`.
+      # 2. If the point is late, run `flotilla archive status` on the first site.
+      - alert: FlotillaStandbyLate
+        expr: 'flotilla_standby_current == 0 or time() - flotilla_standby_update_timestamp_seconds > 900'
+        for: 0s
+        labels:
+          severity: critical
+        annotations:
+          summary: "A standby has stopped advancing."
+          runbook: docs/operating/alerts.md#flotillastandbylate

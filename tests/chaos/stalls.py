@@ -270,15 +270,16 @@ def wait_for(what: str, condition: Callable[[], bool], interval: float = 0.25) -
     return seconds
 
 
-def run_cases(usage: str, known: list[Callable[[Build], None]]) -> None:
-    """Runs the cases that the arguments name, in a new network namespace."""
+def run_cases(usage: str, known: list[Callable[[Build], None]], is_isolated: bool = True) -> None:
+    """Runs the cases that the arguments name, by default in a new network namespace."""
     cases = {case.__name__: case for case in known}
     if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(cases):
         sys.exit(f"{usage}\nCases: {', '.join(cases)}")
-    if os.environ.get("STALLS_UNSHARED") != str(os.getpid()):
+    if is_isolated and os.environ.get("STALLS_UNSHARED") != str(os.getpid()):
         environment = os.environ | {"STALLS_UNSHARED": str(os.getpid())}
         os.execvpe("unshare", ["unshare", "--net", sys.executable, "-Bu", *sys.argv], environment)
-    output_of(["ip", "link", "set", "lo", "up"])
+    if is_isolated:
+        output_of(["ip", "link", "set", "lo", "up"])
     # Unwinds the stack, which stops the nodes and removes the cgroups.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     failed = []

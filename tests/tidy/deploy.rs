@@ -127,16 +127,20 @@ fn alerts_fire_when_they_are_to_and_only_then() {
 
 #[test]
 fn systemd_takes_the_unit() {
-    // The programs that it starts are not installed here, so stand-ins are named.
+    // The programs that the units start are not installed here, so stand-ins are named.
     let directory = tempfile::tempdir().expect("temporary directory");
-    let text = std::fs::read_to_string(repository::root().join("deploy/systemd/flotilla.service"));
-    let unit = text.expect("the unit is there").replace("/usr/bin/flotilla-server", "/bin/true");
-    let path = directory.path().join("flotilla.service");
-    std::fs::write(&path, unit).expect("writable");
-    let output = judged("systemd-analyze", &["verify", path.to_str().expect("text")]);
+    let mut arguments = vec!["verify".to_owned()];
+    for file in std::fs::read_dir(repository::root().join("deploy/systemd")).expect("the units are there") {
+        let file = file.expect("readable");
+        let (text, path) = (std::fs::read_to_string(file.path()), directory.path().join(file.file_name()));
+        std::fs::write(&path, text.expect("text").replace("/usr/bin/flotilla-server", "/bin/true"))
+            .expect("writable");
+        arguments.push(path.display().to_string());
+    }
+    let output = judged("systemd-analyze", &arguments.iter().map(String::as_str).collect::<Vec<_>>());
     let told = String::from_utf8_lossy(&output.stderr);
-    // It tells of every unit that it looks at; only what it says of this one counts.
-    let ours: Vec<&str> = told.lines().filter(|line| line.contains("flotilla.service")).collect();
+    // It also reports on the machine's own units.
+    let ours: Vec<&str> = told.lines().filter(|line| line.contains("flotilla")).collect();
     assert!(ours.is_empty(), "{ours:#?}");
 }
 

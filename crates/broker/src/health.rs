@@ -326,7 +326,15 @@ fn coordinators_without(core: &Core, led: impl Fn(&PartitionRoute) -> bool) -> O
 }
 
 fn check(Kind { name, remedy }: Kind, status: Status, detail: String) -> Check {
-    Check { name, remedy, status, detail, partitions: Vec::new(), nodes: Vec::new(), is_of_applications: false }
+    Check {
+        name,
+        remedy,
+        status,
+        detail,
+        partitions: Vec::new(),
+        nodes: Vec::new(),
+        is_of_applications: false,
+    }
 }
 
 fn check_partitions<'a>(
@@ -636,8 +644,9 @@ mod tests {
         let mut mixed = reports.clone();
         let security = Some("authentication is off; TLS is off".to_owned());
         mixed.insert(NodeId(1), NodeReport { node: NodeId(1), security, ..reports[&NodeId(2)].clone() });
-        let advertised =
-            |all: &[&str]| addresses::check_addresses((1..).map(NodeId).zip(all.iter().copied()), &BTreeMap::new(), &reports);
+        let advertised = |all: &[&str]| {
+            addresses::check_addresses((1..).map(NodeId).zip(all.iter().copied()), &BTreeMap::new(), &reports)
+        };
         for (check, status, expected) in [
             (
                 check_nodes(&[NodeId(2)], &[NodeId(2)].into(), &reports, &BTreeMap::new()),

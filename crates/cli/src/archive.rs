@@ -128,7 +128,10 @@ pub(crate) const VERIFIED: Shape = Shape {
         Column::new("point.time", "time of the restore point"),
         Column::new("checked_shards", "number of partitions, coordinators and controllers that were checked"),
         Column::new("checked_chunks", "number of chunks that were checked"),
-        Column::new("checked_bytes", "size of the replayed log entries, and of the chunks that were read completely"),
+        Column::new(
+            "checked_bytes",
+            "size of the replayed log entries, and of the chunks that were read completely",
+        ),
         Column::wide("problems", "missing and corrupt objects"),
     ],
 };
@@ -177,7 +180,11 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     }
 }
 
-pub(crate) fn print_status(session: &Session, printer: Printer, status: &ArchiveStatus) -> Result<(), Failed> {
+pub(crate) fn print_status(
+    session: &Session,
+    printer: Printer,
+    status: &ArchiveStatus,
+) -> Result<(), Failed> {
     let age =
         |time: TimestampMs| Duration::from_millis(session.clock.wall().saturating_sub(time).max(0) as u64);
     printer.one(json!({
@@ -230,7 +237,8 @@ pub(crate) async fn await_point(session: &Session, admin: &Admin) -> Result<Arch
     let number = admin.flush_archive().await?;
     let progress = format!("waiting for a complete restore point from number {number} on");
     let hint = "the cluster keeps trying; `flotilla archive status` shows the cause";
-    let is_written = |status: &ArchiveStatus| status.last_complete.as_ref().is_some_and(|point| point.number >= number);
+    let is_written =
+        |status: &ArchiveStatus| status.last_complete.as_ref().is_some_and(|point| point.number >= number);
     await_status(session, admin, (&progress, hint), is_written).await
 }
 

@@ -202,7 +202,8 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let (admin, started) = (session.client().await?.admin(), session.clock.monotonic());
             let check = loop {
                 let check = admin.check_stop(&nodes.ids()).await;
-                let is_final = check.as_ref().map_or_else(|error| error.class() == Class::Fatal, |check| check.can_stop);
+                let is_final =
+                    check.as_ref().map_or_else(|error| error.class() == Class::Fatal, |check| check.can_stop);
                 if is_final || wait.is_none_or(|wait| session.clock.monotonic().since(started) >= wait) {
                     break check?;
                 }

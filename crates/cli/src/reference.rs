@@ -81,7 +81,11 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Node approval", &crate::node::ADDED, &["node add"]),
     ("Stop check", &crate::node::STOP_CHECK, &["node can-stop"]),
     ("Heal request", &crate::node::HEAL, &["node heal"]),
-    ("Archive status", &crate::archive::STATUS, &["archive status", "archive release", "cluster retire", "cluster resume"]),
+    (
+        "Archive status",
+        &crate::archive::STATUS,
+        &["archive status", "archive release", "cluster retire", "cluster resume"],
+    ),
     ("Restore point", &crate::archive::POINT, &["archive list", "archive flush", "archive adopt"]),
     ("Verification result", &crate::archive::VERIFIED, &["archive verify"]),
     ("Finished restore", &crate::archive::restore::FINISHED, &["archive finish"]),

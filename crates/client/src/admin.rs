@@ -43,8 +43,8 @@ pub(crate) mod warnings;
 pub use access::{NewToken, TokenInfo};
 pub use acls::{AccessRule, AclList};
 pub use archive::{
-    ArchiveStatus, ExpiringTopic, FinishReport, RestorePoint, RestoreStatus, RestoredTopic, Retirement, TopicRestore,
-    VerifyReport,
+    ArchiveStatus, ExpiringTopic, FinishReport, RestorePoint, RestoreStatus, RestoredTopic, Retirement,
+    TopicRestore, VerifyReport,
 };
 pub use balancer::{Balancer, BalancerPlan, BalancerUpdate, CancelledMoves, MoveList, MoveReason, ShardMove};
 pub use behavior::{Behavior, BehaviorDifference};

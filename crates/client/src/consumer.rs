@@ -9,7 +9,7 @@
 //! - Offsets are not always consecutive. The position advances past aborted, removed and filtered records,
 //!   even if no record follows, and a seek into such a gap continues at the next record.
 //! - An out-of-range position causes an error, unless the options specify a reset policy.
-//! - If a forced recovery loses records that were already fetched, their offsets are reused. This causes an
+//! - If a forced recovery loses records that were already fetched, this causes an
 //!   error too, or a [`Truncation`] with a reset policy.
 //! - After [`Consumer::assign_topic`], partitions that are added to the topic are read from their first
 //!   record.
@@ -49,7 +49,7 @@ pub enum Position {
 }
 
 /// Reports that a forced recovery lost records that the consumer had fetched, and that the consumer has moved
-/// back. The offsets of those records are reused for new ones. See [`Consumer::take_truncations`].
+/// back. Below feature level 17, new records reuse those offsets. See [`Consumer::take_truncations`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Truncation {

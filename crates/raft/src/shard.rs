@@ -137,7 +137,8 @@ impl Shard {
         // Under the lock, so that `has_proposals` sees every such command that precedes the freeze.
         if changes_application_data && self.links.is_frozen.load(Ordering::Acquire) {
             waiting.caller.answer(Err(ProposeError::Frozen));
-        } else if gate.is_open() && !gate.is_blocked() && !((was_idle || self.is_quiesced()) && self.leads()) {
+        } else if gate.is_open() && !gate.is_blocked() && !((was_idle || self.is_quiesced()) && self.leads())
+        {
             self.submit_in_round(gate, waiting);
         } else if gate.waiting() < self.links.config.proposals_max {
             let is_blocked = gate.is_blocked();

@@ -135,10 +135,14 @@ fn execute(mut arguments: Arguments) -> u8 {
     }
     let mut levels = None;
     if let Some(task) = arguments.task.take() {
-        let (Task::Restore { overrides, .. } | Task::Standby { overrides, .. } | Task::Failover { overrides, .. }) = &task;
+        let (Task::Restore { overrides, .. }
+        | Task::Standby { overrides, .. }
+        | Task::Failover { overrides, .. }) = &task;
         arguments.settings.extend(overrides.settings.iter().cloned());
         match run_task(&arguments, &task) {
-            Ok(started) if matches!(&task, Task::Failover { options, .. } if !options.no_start) => levels = Some(started),
+            Ok(started) if matches!(&task, Task::Failover { options, .. } if !options.no_start) => {
+                levels = Some(started)
+            }
             Ok(_) => return exit::CLEAN,
             Err(code) => return code,
         }
@@ -209,7 +213,8 @@ fn run_task(arguments: &Arguments, task: &Task) -> Result<Levels, u8> {
     }
     let levels = crate::telemetry::start(&log).map_err(|why| refused(&why, exit::USAGE))?;
     exit::on_panic();
-    let runtime = client_runtime().map_err(|error| refused(&format!("cannot start: {error}"), exit::FAILED))?;
+    let runtime =
+        client_runtime().map_err(|error| refused(&format!("cannot start: {error}"), exit::FAILED))?;
     let result = match task {
         Task::Restore { options, .. } => runtime.block_on(restore::run(config, options)),
         Task::Standby { options, .. } => runtime.block_on(restore::standby::run(config, options)),
@@ -412,7 +417,10 @@ mod tests {
         let line = "flotilla-server --set a=1 restore --config n.toml --from file:///a --set b=2 --at -1h";
         let parsed = Arguments::try_parse_from(line.split(' ')).unwrap();
         let Some(Task::Restore { options, overrides }) = parsed.task else { panic!("{line}") };
-        assert_eq!((parsed.config, parsed.settings.len(), overrides.settings.len()), (Some("n.toml".into()), 1, 1));
+        assert_eq!(
+            (parsed.config, parsed.settings.len(), overrides.settings.len()),
+            (Some("n.toml".into()), 1, 1)
+        );
         assert!(options.at.is_some());
     }
 

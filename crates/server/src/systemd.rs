@@ -20,7 +20,8 @@ pub(crate) fn notify_started() {
         #[cfg(target_os = "linux")]
         if let Some(name) = path.as_bytes().strip_prefix(b"@") {
             use std::os::linux::net::SocketAddrExt;
-            return socket.send_to_addr(b"READY=1", &std::os::unix::net::SocketAddr::from_abstract_name(name)?);
+            return socket
+                .send_to_addr(b"READY=1", &std::os::unix::net::SocketAddr::from_abstract_name(name)?);
         }
         socket.send_to(b"READY=1", std::ffi::OsStr::from_bytes(path.as_bytes()))
     });
@@ -40,7 +41,8 @@ pub(crate) fn notify_started_soon() {
 pub(crate) fn priority_prefix(level: Level) -> &'static str {
     static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
         let file = std::io::stderr().as_fd().try_clone_to_owned().map(std::fs::File::from);
-        let stream = file.and_then(|file| file.metadata()).map(|found| format!("{}:{}", found.dev(), found.ino()));
+        let stream =
+            file.and_then(|file| file.metadata()).map(|found| format!("{}:{}", found.dev(), found.ino()));
         stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM") == Ok(stream))
     });
     match level {

@@ -87,9 +87,11 @@ impl Replaceable {
         let mut others = Vec::new();
         for file in fs::read_dir(root).map_err(io_error("list", root))? {
             let name = file.map_err(io_error("list", root))?.file_name().to_string_lossy().into_owned();
-            let is_of_cluster = ["healing", "heal-cooldown", "restoring", "restored", "savepoint", "rollback", "site"].contains(&name.as_str())
-                || name.starts_with("damaged-log-")
-                || name.starts_with(ASIDE_PREFIX);
+            let is_of_cluster =
+                ["healing", "heal-cooldown", "restoring", "restored", "savepoint", "rollback", "site"]
+                    .contains(&name.as_str())
+                    || name.starts_with("damaged-log-")
+                    || name.starts_with(ASIDE_PREFIX);
             if is_of_cluster {
                 others.push(name);
             } else if name == "ballast" || name.ends_with(".new") {
@@ -97,7 +99,9 @@ impl Replaceable {
             }
         }
         let (marker, rest) = STORE_FILES.split_at(1);
-        for name in marker.iter().copied().chain(others.iter().map(String::as_str)).chain(rest.iter().copied()) {
+        for name in
+            marker.iter().copied().chain(others.iter().map(String::as_str)).chain(rest.iter().copied())
+        {
             if directory::exists(&root.join(name))? {
                 directory::rename_durably(&root.join(name), &aside.join(name))?;
                 directory::sync_directory(root)?;

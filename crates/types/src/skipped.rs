@@ -40,7 +40,8 @@ impl SkippedOffsets {
 
     /// The number of offsets from `from` up to `to` that were not skipped.
     pub fn count_between(&self, from: u64, to: u64) -> u64 {
-        let overlap = |(start, end): &(Offset, Offset)| end.get().min(to).saturating_sub(start.get().max(from));
+        let overlap =
+            |(start, end): &(Offset, Offset)| end.get().min(to).saturating_sub(start.get().max(from));
         to.saturating_sub(from) - self.0.iter().map(overlap).sum::<u64>()
     }
 }

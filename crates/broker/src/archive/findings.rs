@@ -7,8 +7,8 @@
 //! a chunk is permanently lost, because nothing would expire otherwise. The controller stores 40 findings each for packs and
 //! chunks; after more, it reads all chunks once those are repaired.
 
-use super::setting::Setting;
 use super::point::{Point, ShardBackup};
+use super::setting::Setting;
 use super::verify::{Checked, Depth, SHARDS_AT_ONCE};
 use super::{Archiver, Error, PointSummary, state};
 use crate::core::control::{self, ControllerLeader};

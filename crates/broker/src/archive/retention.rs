@@ -3,8 +3,8 @@
 //! The newest complete point never expires, and the point of an unfinished topic restore is pinned. A forced recovery does
 //! not continue a shard from the bucket, because it must work while the bucket is down.
 
-use super::setting::Setting;
 use super::point::{self, Point};
+use super::setting::Setting;
 use super::{Archiver, Error, state};
 use crate::config::ArchiveConfig;
 use crate::core::Core;
@@ -47,8 +47,11 @@ pub(super) fn held_points(controller: &Controller) -> BTreeSet<u64> {
 
 /// The longest `archive.retention` of all members. One that has not reported its own counts with the last result.
 pub(super) fn of_cluster(controller: &Controller, reports: &BTreeMap<NodeId, NodeReport>) -> Duration {
-    let last =
-        RETENTION.get(controller).ok().flatten().map_or(ArchiveConfig::default().retention, Duration::from_millis);
+    let last = RETENTION
+        .get(controller)
+        .ok()
+        .flatten()
+        .map_or(ArchiveConfig::default().retention, Duration::from_millis);
     let of_node = |node| {
         reports.get(node).and_then(|report| report.archive_retention_ms).map_or(last, Duration::from_millis)
     };

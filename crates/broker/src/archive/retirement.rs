@@ -137,7 +137,11 @@ impl Archiver {
         let request = AwaitFrozen { limit_ms: timeout.as_millis() as u64 / 2 };
         let (frozen, _) = self.core.gather_all(self, timeout, request).await.partial();
         let routes = self.core.routes();
-        match routes.nodes.keys().find(|node| frozen.get(node).map_or_else(|| self.is_responsive(**node), |is| !is)) {
+        match routes
+            .nodes
+            .keys()
+            .find(|node| frozen.get(node).map_or_else(|| self.is_responsive(**node), |is| !is))
+        {
             Some(node) => Err(Error::Failed(format!("node {node} still has changes in flight"))),
             None => Ok(true),
         }
@@ -161,7 +165,10 @@ impl Archiver {
     async fn await_frozen(&self) {
         let is_frozen = || {
             self.core.routes().retirement.is_some_and(|retirement| retirement.is_frozen())
-                && self.core.serving().map_or(true, |of| !of.host.shards().iter().any(|shard| shard.has_proposals()))
+                && self
+                    .core
+                    .serving()
+                    .map_or(true, |of| !of.host.shards().iter().any(|shard| shard.has_proposals()))
         };
         while !is_frozen() {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -191,7 +198,8 @@ impl Archiver {
         // The leader must not record a successor that a concurrent `resume` removes.
         let resumes = *self.retirement_turn.lock().await;
         let successor = directory.successor().await?.map(|successor| successor.cluster);
-        let last_point = if reads_last_point && successor.is_none() { directory.last_point().await? } else { None };
+        let last_point =
+            if reads_last_point && successor.is_none() { directory.last_point().await? } else { None };
         let turn = self.retirement_turn.lock().await;
         if *turn != resumes {
             return Ok(());
@@ -199,7 +207,11 @@ impl Archiver {
         let recorded = self.retirement().ok().flatten();
         let is_recorded = recorded.is_some_and(|of| of.is_frozen() && of.successor == successor);
         let is_retired = successor.is_some() || last_point.is_some();
-        self.set_found((is_retired && !is_recorded).then_some(Retirement { grace_ms: 0, last_point, successor }));
+        self.set_found((is_retired && !is_recorded).then_some(Retirement {
+            grace_ms: 0,
+            last_point,
+            successor,
+        }));
         if is_leader && successor.is_some() && !is_recorded && self.core.has_level(FeatureLevel::V0_4) {
             let last_point = recorded.and_then(|of| of.last_point);
             self.set_retirement(Some(Retirement { grace_ms: 0, last_point, successor })).await?;

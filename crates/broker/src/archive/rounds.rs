@@ -79,7 +79,9 @@ impl Archiver {
         let (newest, previous) = self.load_newest(objects, known).await?;
         self.core.confirmed_controller().await?;
         // Release 0.2 did not exclude dead-letter topics, and an update may have been interrupted.
-        if self.core.read_controller(dead_letters::next_to_exclude)?.is_some() && self.core.routes().retirement.is_none() {
+        if self.core.read_controller(dead_letters::next_to_exclude)?.is_some()
+            && self.core.routes().retirement.is_none()
+        {
             let _decision = self.membership.placement_decision.lock().await;
             dead_letters::inherit_exclusions(&self.core).await?;
         }

@@ -73,7 +73,11 @@ fn keep_unknown(stored: &Value, known: &Value, new: &mut Value) -> bool {
 }
 
 /// The text that replaces `stored`, which was parsed as `before`. The default value is not stored.
-fn replacement<T: Serialize + Default + PartialEq>(stored: Option<&str>, before: &T, new: &T) -> Option<String> {
+fn replacement<T: Serialize + Default + PartialEq>(
+    stored: Option<&str>,
+    before: &T,
+    new: &T,
+) -> Option<String> {
     let as_json = |value: &T| serde_json::to_value(value).expect("the keys are numbers or strings");
     let (stored, mut merged) = (stored.and_then(|text| serde_json::from_str(text).ok()), as_json(new));
     if stored.is_some_and(|stored| keep_unknown(&stored, &as_json(before), &mut merged)) {
@@ -89,13 +93,19 @@ impl Archiver {
     }
 
     /// Changes a setting on the controller's leader.
-    pub(super) async fn update<T>(&self, setting: &Setting<T>, update: impl FnOnce(&mut T)) -> Result<(), Error>
+    pub(super) async fn update<T>(
+        &self,
+        setting: &Setting<T>,
+        update: impl FnOnce(&mut T),
+    ) -> Result<(), Error>
     where
         T: Serialize + DeserializeOwned + Clone + Default + PartialEq,
     {
         let _turn = self.settings_turn.lock().await;
-        let stored = self.core.read_controller(|controller| controller.settings().get(setting.name).cloned())?;
-        let before: T = stored.as_ref().map(|text| parse(setting.name, text)).transpose()?.unwrap_or_default();
+        let stored =
+            self.core.read_controller(|controller| controller.settings().get(setting.name).cloned())?;
+        let before: T =
+            stored.as_ref().map(|text| parse(setting.name, text)).transpose()?.unwrap_or_default();
         let mut value = before.clone();
         update(&mut value);
         if value == before {

@@ -1,9 +1,9 @@
 //! The archive's state in the controller's settings, which every node can read.
 
-use super::setting::{self, Setting};
-use super::{Archiver, findings, identity, restore, retention};
 use super::piece::PackId;
 use super::point::PointSummary;
+use super::setting::{self, Setting};
+use super::{Archiver, findings, identity, restore, retention};
 use crate::core::control::Error;
 use flotilla_machine::controller::{Controller, TOPIC_RESTORE_PREFIX};
 use flotilla_types::{ClusterId, Term, TimestampMs, TopicId};

@@ -133,7 +133,8 @@ pub(crate) fn warnings(
 ) -> Vec<String> {
     let (longest, mut warnings) = (retention::of_cluster(controller, reports), Vec::new());
     let progress = state::progress(controller);
-    let is_removed = !progress.is_removal_confirmed && reports.values().all(|report| report.archive_url.is_none());
+    let is_removed =
+        !progress.is_removal_confirmed && reports.values().all(|report| report.archive_url.is_none());
     warnings.extend(state::url(controller).filter(|_| is_removed).map(|url| {
         let last = progress.last_complete.map_or(progress.since, |point| point.time);
         format!(

@@ -94,7 +94,9 @@ impl Directory {
 
     pub(super) async fn set_last_point(&self, point: Option<u64>) -> Result<(), Error> {
         Ok(match point {
-            Some(point) => self.0.put(RETIRED, vec![encode(&Retired { point }).into()], PutMode::Overwrite).await,
+            Some(point) => {
+                self.0.put(RETIRED, vec![encode(&Retired { point }).into()], PutMode::Overwrite).await
+            }
             None => self.0.delete(&[RETIRED.to_owned()]).await,
         }?)
     }
@@ -105,7 +107,9 @@ impl Directory {
 
     async fn read<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Error> {
         match self.0.get(key, None).await {
-            Ok(content) => Ok(Some(serde_json::from_slice(&content).map_err(|why| self.0.corrupt(key, &why))?)),
+            Ok(content) => {
+                Ok(Some(serde_json::from_slice(&content).map_err(|why| self.0.corrupt(key, &why))?))
+            }
             Err(error) if error.cause == Cause::NotFound => Ok(None),
             Err(error) => Err(error.into()),
         }

@@ -78,7 +78,10 @@ impl Archiver {
         let mut due = self.core.clock.monotonic();
         loop {
             tokio::time::sleep(interval.min(self.core.config.archive.interval)).await;
-            if self.core.led(ShardId::CONTROLLER).is_none() || self.cluster_objects().is_err() || self.core.routes().retirement.is_some() {
+            if self.core.led(ShardId::CONTROLLER).is_none()
+                || self.cluster_objects().is_err()
+                || self.core.routes().retirement.is_some()
+            {
                 continue;
             }
             // Health is degraded until a sweep succeeds.

@@ -2,7 +2,9 @@
 
 mod ageing;
 mod copies;
+mod failover;
 mod followers;
+mod history;
 mod identity;
 mod losses;
 mod parked;

@@ -224,7 +224,8 @@ impl Source<'_> {
             }
             checked.chunks += chunks.len() as u64;
             checked.reads += chunks.len() as u64;
-            checked.bytes += chunks.iter().filter(|chunk| depth.reads_all_of(chunk)).map(|chunk| chunk.bytes).sum::<u64>();
+            checked.bytes +=
+                chunks.iter().filter(|chunk| depth.reads_all_of(chunk)).map(|chunk| chunk.bytes).sum::<u64>();
             for (chunk, error) in self.archive.damaged_chunks(shard, chunks, depth).await? {
                 let error = chunk_error(&self.point.shard_name(shard), &chunk, error);
                 checked.findings.push(Finding::new(Damaged::Chunk(shard, chunk.id), &error));

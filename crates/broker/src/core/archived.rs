@@ -40,7 +40,9 @@ impl Core {
         let waits_for = self.notices.archived_ends.lock().latest.as_ref().map(|(point, _)| *point);
         let complete = waits_for.and_then(|_| self.read_controller(state::progress).ok()?.last_complete);
         let mut ends = self.notices.archived_ends.lock();
-        if let Some((_, latest)) = ends.latest.take_if(|(point, _)| complete.is_some_and(|of| of.number >= *point)) {
+        if let Some((_, latest)) =
+            ends.latest.take_if(|(point, _)| complete.is_some_and(|of| of.number >= *point))
+        {
             ends.complete = latest;
         }
         ends

@@ -160,10 +160,12 @@ impl Describe for Error {
                     .with("log_start_offset", log_start)
                     .with("high_watermark", high_watermark)
             }
-            Self::Lost { start, log_start, high_watermark, .. } => Failure::new(Reason::OffsetOutOfRange, message)
-                .with("log_start_offset", log_start)
-                .with("high_watermark", high_watermark)
-                .with(DIVERGING_OFFSET, start),
+            Self::Lost { start, log_start, high_watermark, .. } => {
+                Failure::new(Reason::OffsetOutOfRange, message)
+                    .with("log_start_offset", log_start)
+                    .with("high_watermark", high_watermark)
+                    .with(DIVERGING_OFFSET, start)
+            }
             Self::NotAvailable { high_watermark, leader, .. } => Failure::new(Reason::NotLeader, message)
                 .with(FOLLOWER_HIGH_WATERMARK, high_watermark)
                 .leader(leader.clone()),

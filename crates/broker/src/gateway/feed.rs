@@ -2,7 +2,7 @@
 
 use super::Partition;
 use crate::browse::Record;
-use crate::fetch::{first_lost_offset, self, FetchPartition, FetchedBatch, FetchedPartition, Isolation};
+use crate::fetch::{self, FetchPartition, FetchedBatch, FetchedPartition, Isolation, first_lost_offset};
 use flotilla_filter::Filter;
 use flotilla_types::error::Describe;
 use flotilla_types::record::Located;
@@ -269,7 +269,9 @@ impl Feed {
             position.offset = to;
         } else if !self.limits.skip_deleted {
             let cause = match epoch {
-                Some(_) => format!("a restore or a forced recovery has lost offsets {to} to {}", from.get() - 1),
+                Some(_) => {
+                    format!("a restore or a forced recovery has lost offsets {to} to {}", from.get() - 1)
+                }
                 None => format!("offsets {from} to {} were deleted before they were read", to.get() - 1),
             };
             let message = format!("{cause}; set skip_deleted to continue at offset {to}");

@@ -57,9 +57,13 @@ fn missing_kafka_listeners(addresses: &BTreeMap<NodeId, String>, nodes: Vec<Node
     }
     let missing = by_listener.into_iter().filter_map(|(name, having)| {
         let lacking: Vec<NodeId> = nodes.iter().copied().filter(|node| !having.contains(node)).collect();
-        let setting = if name.is_empty() { "is not set".to_owned() } else { format!("lacks the listener {name}") };
+        let setting =
+            if name.is_empty() { "is not set".to_owned() } else { format!("lacks the listener {name}") };
         (!lacking.is_empty()).then(|| {
-            format!("{}: listen.kafka {setting}, so Kafka clients cannot use the partitions that are led there", node_list(&lacking))
+            format!(
+                "{}: listen.kafka {setting}, so Kafka clients cannot use the partitions that are led there",
+                node_list(&lacking)
+            )
         })
     });
     missing.collect()

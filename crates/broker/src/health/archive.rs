@@ -42,7 +42,8 @@ pub(super) fn check_archive(
         )
     });
     let (mut problems, warnings, restores) = read.unwrap_or_default();
-    let has_only_topics = !is_late && problems.is_empty() && restores.iter().all(|restore| restore.topic.is_some());
+    let has_only_topics =
+        !is_late && problems.is_empty() && restores.iter().all(|restore| restore.topic.is_some());
     for restore in restores {
         let what = restore
             .topic
@@ -60,5 +61,8 @@ pub(super) fn check_archive(
         return check(ARCHIVE, if is_late { Status::Degraded } else { Status::Healthy }, summary);
     }
     let details = if is_admin { listed(&problems, "; ") } else { format!("problems: {}", problems.len()) };
-    Check { is_of_applications: has_only_topics, ..check(ARCHIVE, Status::Degraded, format!("{summary}; {details}")) }
+    Check {
+        is_of_applications: has_only_topics,
+        ..check(ARCHIVE, Status::Degraded, format!("{summary}; {details}"))
+    }
 }

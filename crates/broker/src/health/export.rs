@@ -7,7 +7,8 @@ use crate::telemetry::metrics::CheckLabels;
 
 /// The controller's leader exports the checks of the whole cluster. A node that knows no such leader exports its own view.
 pub(crate) async fn export(admin: &Admin) {
-    let other_leader = admin.routes().controller.filter(|(node, _)| *node != admin.info.id && admin.is_online(*node));
+    let other_leader =
+        admin.routes().controller.filter(|(node, _)| *node != admin.info.id && admin.is_online(*node));
     let checks = match other_leader {
         Some(_) => Vec::new(),
         None => health(admin, &Context::administrator()).await.checks,

@@ -10,9 +10,13 @@ const RETIREMENT: Kind = Kind {
 
 pub(super) fn check_retirement(Retirement { last_point, successor, .. }: Retirement) -> Check {
     let detail = match (successor, last_point) {
-        (Some(successor), _) => format!("cluster {successor} has taken over; move the clients there, and stop these nodes"),
+        (Some(successor), _) => {
+            format!("cluster {successor} has taken over; move the clients there, and stop these nodes")
+        }
         (None, Some(point)) => {
-            format!("its last restore point is {point}; run `flotilla-server failover` on the other site's nodes")
+            format!(
+                "its last restore point is {point}; run `flotilla-server failover` on the other site's nodes"
+            )
         }
         (None, None) => "its last restore point is not complete yet".to_owned(),
     };

@@ -3,8 +3,9 @@
 use super::{
     DEFAULT_PREFIX, Healing, KafkaConfigs, Node, PartitionRoute, RESTORED_BELOW, Routes, TopicRoute,
 };
-use flotilla_machine::controller::{Retirement, 
-    Changed, Controller, Member, MemberState, NodeState, Replica, ReplicaSet, Topic, topic_restore_setting,
+use flotilla_machine::controller::{
+    Changed, Controller, Member, MemberState, NodeState, Replica, ReplicaSet, Retirement, Topic,
+    topic_restore_setting,
 };
 use flotilla_types::behavior::Behavior;
 use flotilla_types::{LogIndex, NodeId, ShardId, Term, TopicName};
@@ -38,7 +39,11 @@ impl Routes {
             .collect();
         (routes.cluster, routes.version) = (controller.cluster_id(), controller.version());
         routes.next_shard = controller.next_shard_id();
-        routes.retirement = controller.retirement().filter(Retirement::is_frozen).or(source.retirement).or(controller.retirement());
+        routes.retirement = controller
+            .retirement()
+            .filter(Retirement::is_frozen)
+            .or(source.retirement)
+            .or(controller.retirement());
 
         let changed = controller.changed_since(self.version);
         if changed

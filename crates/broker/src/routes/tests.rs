@@ -56,8 +56,12 @@ impl World {
     }
 
     fn update(&self, before: &Routes, changed_leaders: Option<&BTreeSet<ShardId>>) -> Routes {
-        let source =
-            Source { retirement: None, leader: &|shard| self.leaders.get(&shard).copied(), changed_leaders, online: &|_| true };
+        let source = Source {
+            retirement: None,
+            leader: &|shard| self.leaders.get(&shard).copied(),
+            changed_leaders,
+            online: &|_| true,
+        };
         before.updated(self.shard.controller().unwrap(), &source)
     }
 }
@@ -210,7 +214,12 @@ fn a_new_topic_causes_the_same_work_beside_any_number_of_others() {
             lookups.set(lookups.get() + 1);
             None
         };
-        let source = Source { retirement: None, leader: &leader, changed_leaders: Some(&BTreeSet::new()), online: &|_| true };
+        let source = Source {
+            retirement: None,
+            leader: &leader,
+            changed_leaders: Some(&BTreeSet::new()),
+            online: &|_| true,
+        };
         let after = before.updated(world.shard.controller().unwrap(), &source);
         assert_eq!(after.topics.changed_since(&before.topics), [&name("new")].into());
         lookups.get()

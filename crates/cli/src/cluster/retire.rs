@@ -1,7 +1,7 @@
 //! `flotilla cluster retire` and `flotilla cluster resume`.
 
 use crate::archive::{STATUS, await_point, await_status, print_status};
-use crate::args::{OutputArgument, duration};
+use crate::args::OutputArgument;
 use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::session::Session;
@@ -17,7 +17,7 @@ pub(super) const EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 pub struct RetireArguments {
     /// How long running jobs, offset commits and transactions can still complete; producers are refused meanwhile
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = flotilla_types::duration::parse)]
     grace: Duration,
     /// Do not prompt for confirmation
     #[arg(long)]
@@ -48,8 +48,10 @@ pub(super) async fn retire(session: &Session, arguments: &RetireArguments) -> Re
         await_point(session, &admin).await?;
     }
     admin.retire_cluster(arguments.grace).await?;
-    let is_done = |status: &ArchiveStatus| status.retirement.as_ref().is_none_or(|of| of.last_point.is_some());
-    let hint = "the cluster is read-only and keeps trying; run this command again, or `flotilla cluster resume`";
+    let is_done =
+        |status: &ArchiveStatus| status.retirement.as_ref().is_none_or(|of| of.last_point.is_some());
+    let hint =
+        "the cluster is read-only and keeps trying; run this command again, or `flotilla cluster resume`";
     let status = await_status(session, &admin, ("waiting for the last restore point", hint), is_done).await?;
     if status.retirement.is_none() {
         return Err(Failed::Unhealthy("the cluster has resumed in the meantime".to_owned()));

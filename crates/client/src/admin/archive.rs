@@ -234,7 +234,8 @@ impl Admin {
     /// Makes the cluster read-only for a failover. Running jobs, offset commits and transactions can complete during
     /// `grace`. The other site can take over once [`Retirement::last_point`] is set.
     pub async fn retire_cluster(&self, grace: Duration) -> Result<()> {
-        let request = v1::RetireClusterRequest { grace: Some(flotilla_proto::convert::duration_to_wire(grace)) };
+        let request =
+            v1::RetireClusterRequest { grace: Some(flotilla_proto::convert::duration_to_wire(grace)) };
         let response = anywhere(&self.client, Repeat::Freely, |channel| async move {
             cluster(channel).retire_cluster(request).await
         });

@@ -250,11 +250,17 @@ impl ClusterService for Node {
     async fn flush_archive(&self, _: Request<v1::FlushArchiveRequest>) -> Answer<v1::FlushArchiveResponse> {
         Err(Status::unimplemented("not here"))
     }
-    async fn retire_cluster(&self, _: Request<v1::RetireClusterRequest>) -> Answer<v1::RetireClusterResponse> {
+    async fn retire_cluster(
+        &self,
+        _: Request<v1::RetireClusterRequest>,
+    ) -> Answer<v1::RetireClusterResponse> {
         Err(Status::unimplemented("not here"))
     }
 
-    async fn resume_cluster(&self, _: Request<v1::ResumeClusterRequest>) -> Answer<v1::ResumeClusterResponse> {
+    async fn resume_cluster(
+        &self,
+        _: Request<v1::ResumeClusterRequest>,
+    ) -> Answer<v1::ResumeClusterResponse> {
         Err(Status::unimplemented("not here"))
     }
 

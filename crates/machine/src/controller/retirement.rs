@@ -31,7 +31,11 @@ impl Controller {
     }
 }
 
-pub(super) fn set(current: &mut Option<Retirement>, new: Option<Retirement>, changes: &mut WriteSet) -> Outcome {
+pub(super) fn set(
+    current: &mut Option<Retirement>,
+    new: Option<Retirement>,
+    changes: &mut WriteSet,
+) -> Outcome {
     if std::mem::replace(current, new) != new {
         match new {
             Some(new) => row::put(changes, RowKind::Retirement, &[], &new),

@@ -315,7 +315,9 @@ impl Cluster for Api {
         const CALL: &str = "RetireCluster";
         let (context, grace) = (self.calls.context(&request), request.get_ref().grace.unwrap_or_default());
         let grace = self.calls.checked(CALL, &context, convert::duration_from_wire("grace", grace))?;
-        let work = async { self.broker.retire_cluster(&context, grace).await.map(|()| v1::RetireClusterResponse {}) };
+        let work = async {
+            self.broker.retire_cluster(&context, grace).await.map(|()| v1::RetireClusterResponse {})
+        };
         self.calls.unary(CALL, &context, Changes::State, work).await
     }
 
@@ -324,7 +326,9 @@ impl Cluster for Api {
         request: Request<v1::ResumeClusterRequest>,
     ) -> Result<Response<v1::ResumeClusterResponse>, Status> {
         let (context, force) = (self.calls.context(&request), request.get_ref().force);
-        let work = async { self.broker.resume_cluster(&context, force).await.map(|()| v1::ResumeClusterResponse {}) };
+        let work = async {
+            self.broker.resume_cluster(&context, force).await.map(|()| v1::ResumeClusterResponse {})
+        };
         self.calls.unary("ResumeCluster", &context, Changes::State, work).await
     }
 

@@ -89,9 +89,15 @@ impl Source {
         let config = complete(configured)?;
         let url = from.unwrap_or(&config.archive.url).to_owned();
         if url.is_empty() && from.is_none() {
-            return Err(Error::Usage("archive.url is not set; set it to the archive of the other site".to_owned()));
+            return Err(Error::Usage(
+                "archive.url is not set; set it to the archive of the other site".to_owned(),
+            ));
         }
-        Ok(Self { bucket: open_source(&config, &url)?, own_bucket: config.archive.open().map_err(failed)?, url })
+        Ok(Self {
+            bucket: open_source(&config, &url)?,
+            own_bucket: config.archive.open().map_err(failed)?,
+            url,
+        })
     }
 
     fn buckets(&self) -> Vec<Arc<dyn Bucket>> {
@@ -114,7 +120,9 @@ pub(crate) enum Error {
 pub(crate) async fn run(configured: Config, options: &Options) -> Result<(), Error> {
     let source = Source::open(&configured, Some(&options.from))?;
     let request = RestoreCluster {
-        cluster: options.cluster.or_else(|| directory::earlier(&configured.data_dir).map(|(source, _)| source)),
+        cluster: options
+            .cluster
+            .or_else(|| directory::earlier(&configured.data_dir).map(|(source, _)| source)),
         at: options.at,
         accept_data_loss: options.accept_data_loss,
         find_losses: options.dry_run,

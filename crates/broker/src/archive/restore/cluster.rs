@@ -284,7 +284,8 @@ impl ClusterPlan {
         }
         target.remove(ShardId::CONTROLLER).await?;
         let has_losses = !self.losses.is_empty() || !progress.losses.is_empty();
-        let failover = self.request.failover.map(|asked| if has_losses { Failover::Unplanned } else { asked });
+        let failover =
+            self.request.failover.map(|asked| if has_losses { Failover::Unplanned } else { asked });
         self.write_controller(controller, store, (first, node), failover).await?;
         Ok(RestoreProgress { obsolete: obsolete.into_inner(), ..progress })
     }
@@ -300,7 +301,10 @@ impl ClusterPlan {
         let controller = state.controller().expect("shard 0 is the controller");
         let of_source = controller.settings().keys().filter(|name| name.starts_with(state::PREFIX));
         let mut settings: BTreeMap<_, _> = of_source.map(|name| (name.clone(), None)).collect();
-        settings.insert(state::CLUSTER_RESTORE.name.to_owned(), Some(setting::encode(&self.record(controller, failover))));
+        settings.insert(
+            state::CLUSTER_RESTORE.name.to_owned(),
+            Some(setting::encode(&self.record(controller, failover))),
+        );
         settings.insert(state::ORIGIN.name.to_owned(), Some(setting::encode(&self.source)));
         settings.insert(RESTORED_BELOW.to_owned(), Some(applied.index.next().to_string()));
         let cluster = RestoredCluster { id: identity.cluster, node, store: identity.store, settings };

@@ -162,8 +162,10 @@ impl Archiver {
     /// Covers the partitions of a restore that may have lost records.
     async fn start_histories(&self, restore: &RestoreStatus) -> Result<(), Error> {
         let (routes, mut requests) = (self.core.routes(), Vec::new());
-        let (cluster, by_topic) = self.core.read_controller(|of| (state::cluster_restore(of), state::topic_restores(of)))?;
-        let is_whole = restore.topic.is_none() && cluster.is_some_and(|of| of.failover == Some(Failover::Planned));
+        let (cluster, by_topic) =
+            self.core.read_controller(|of| (state::cluster_restore(of), state::topic_restores(of)))?;
+        let is_whole =
+            restore.topic.is_none() && cluster.is_some_and(|of| of.failover == Some(Failover::Planned));
         for topic in routes.topics.values().filter(|_| routes.level >= FeatureLevel::V0_4) {
             let is_included = match &restore.topic {
                 Some(name) => *name == topic.name,
@@ -171,7 +173,9 @@ impl Archiver {
             };
             if is_included && !(is_whole && topic.resolved.archive) {
                 let empty_since = topic.created_at.min(restore.time);
-                requests.extend(topic.partitions.iter().map(|placed| StartHistory { shard: placed.shard, empty_since }));
+                requests.extend(
+                    topic.partitions.iter().map(|placed| StartHistory { shard: placed.shard, empty_since }),
+                );
             }
         }
         for step in requests.chunks(PARTITIONS_AT_ONCE) {
@@ -187,10 +191,15 @@ impl Archiver {
     pub(in crate::archive) async fn run_replication(&self) {
         let mut routes = self.core.watch_routes();
         loop {
-            let is_failover = self.core.read_controller(state::cluster_restore).is_ok_and(|of| of.is_some_and(|of| of.failover.is_some()));
+            let is_failover = self
+                .core
+                .read_controller(state::cluster_restore)
+                .is_ok_and(|of| of.is_some_and(|of| of.failover.is_some()));
             let is_restoring = is_failover || routes.borrow_and_update().topics.totals().read_only_topics > 0;
-            let is_short =
-                self.core.read_controller(|of| of.settings().contains_key(SHORT_TOPICS.name)).unwrap_or(false);
+            let is_short = self
+                .core
+                .read_controller(|of| of.settings().contains_key(SHORT_TOPICS.name))
+                .unwrap_or(false);
             if !is_restoring && !is_short {
                 if routes.changed().await.is_err() {
                     return;

@@ -61,7 +61,11 @@ impl Broker {
     pub async fn back_up_before_deletion(&self, context: &Context, name: &TopicName) -> bool {
         let is_needed = self.core.objects.is_some()
             && self.core.permit(context, self.needs_to_delete(context, name)).is_ok()
-            && self.routes().topics.get(name).is_some_and(|topic| topic.resolved.archive && !topic.is_read_only());
+            && self
+                .routes()
+                .topics
+                .get(name)
+                .is_some_and(|topic| topic.resolved.archive && !topic.is_read_only());
         if is_needed {
             self.back_up(context, &format!("the deletion of topic {name}")).await;
         }

@@ -28,8 +28,9 @@ impl QueueGroup {
         let restoring =
             self.partitions.iter().find(|stats| stats.summary.as_ref().is_ok_and(|of| of.is_restoring));
         if let Some(PartitionStats { topic, .. }) = restoring {
-            let detail =
-                format!("topic {topic} is read-only until `flotilla archive finish` ends its restore, or because the cluster is retired");
+            let detail = format!(
+                "topic {topic} is read-only until `flotilla archive finish` ends its restore, or because the cluster is retired"
+            );
             whole.push((cause::RESTORING, detail, None));
         }
         if !has_workers {

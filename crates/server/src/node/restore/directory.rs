@@ -112,7 +112,12 @@ pub(super) fn create(data_dir: &Path) -> Result<(), String> {
 
 /// Moves the store of a cluster into a subdirectory. Fails while a node uses it.
 pub(super) fn set_aside(data_dir: &Path, found: &Identity) -> Result<PathBuf, String> {
-    let expected = Expected { path: data_dir.to_owned(), cluster: found.cluster, node: found.node, mode: OpenMode::Existing };
+    let expected = Expected {
+        path: data_dir.to_owned(),
+        cluster: found.cluster,
+        node: found.node,
+        mode: OpenMode::Existing,
+    };
     Replaceable::lock(&expected).and_then(|locked| locked.retire()).map_err(|error| error.to_string())
 }
 

@@ -47,7 +47,8 @@ struct Takeover<'a> {
 pub(crate) async fn run(configured: Config, options: &Options) -> Result<(), Error> {
     let (config, data_dir) = (complete(&configured)?, &configured.data_dir);
     // This also fails while a node uses the ports.
-    let own = own_spec(&config).map_err(|error| Error::Usage(format!("{error}; stop this node before a failover")))?;
+    let own = own_spec(&config)
+        .map_err(|error| Error::Usage(format!("{error}; stop this node before a failover")))?;
     let mut peers = vec![own.peer];
     for peer in config.initial_nodes.iter().map(|node| &node.peer).chain(&config.join) {
         peers.extend((!peers.contains(peer)).then(|| peer.clone()));
@@ -62,7 +63,9 @@ pub(crate) async fn run(configured: Config, options: &Options) -> Result<(), Err
     };
     let from = takeover.select_source().await?;
     takeover.check_directory(from).await?;
-    let successor = takeover.claim(from, Successor { cluster: from, node: own.id, peers: takeover.peers.clone() }).await?;
+    let successor = takeover
+        .claim(from, Successor { cluster: from, node: own.id, peers: takeover.peers.clone() })
+        .await?;
     let result = takeover.prepare(from, &successor).await;
     owner::hand_over(&configured, successor.cluster);
     result.map_err(|error| {
@@ -82,7 +85,8 @@ impl Takeover<'_> {
 
     /// The cluster on which the node has run.
     fn held(&self) -> Option<ClusterId> {
-        let is_restore = self.followed.is_some() || directory::interrupted(&self.configured.data_dir).is_some();
+        let is_restore =
+            self.followed.is_some() || directory::interrupted(&self.configured.data_dir).is_some();
         self.found.as_ref().map(|found| found.cluster).filter(|_| !is_restore)
     }
 
@@ -105,7 +109,11 @@ impl Takeover<'_> {
     async fn check_directory(&self, from: ClusterId) -> Result<(), Error> {
         let data_dir = &self.configured.data_dir;
         let Some(held) = self.held() else {
-            return if self.found.is_some() { Ok(()) } else { directory::check_empty(data_dir).map_err(Error::Failed) };
+            return if self.found.is_some() {
+                Ok(())
+            } else {
+                directory::check_empty(data_dir).map_err(Error::Failed)
+            };
         };
         if held == from {
             return Err(failed(format!(
@@ -134,7 +142,10 @@ impl Takeover<'_> {
                 )));
             }
             // The source must not be retired for a restore that cannot start.
-            cluster::plan(Arc::clone(&self.source.bucket), self.request(from, None)).await.and_then(|plan| plan.check_losses()).map_err(failed)?;
+            cluster::plan(Arc::clone(&self.source.bucket), self.request(from, None))
+                .await
+                .and_then(|plan| plan.check_losses())
+                .map_err(failed)?;
             let cluster = select_id(self.configured, from, &self.source.buckets()).await?;
             let claimed = directory.claim(&Successor { cluster, ..own }).await.map_err(failed)?;
             owner::hand_over_claim(&self.source.url, from);
@@ -169,7 +180,9 @@ impl Takeover<'_> {
         }
         let mut join = successor.peers.clone();
         join.extend(self.peers.iter().filter(|peer| !successor.peers.contains(peer)).cloned());
-        directory::create(data_dir).and_then(|()| site::write(self.configured, cluster, join)).map_err(Error::Failed)?;
+        directory::create(data_dir)
+            .and_then(|()| site::write(self.configured, cluster, join))
+            .map_err(Error::Failed)?;
         report::print(&report::failover_steps(cluster, restores, self.options.no_start));
         Ok(())
     }

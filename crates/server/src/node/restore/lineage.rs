@@ -36,17 +36,24 @@ impl Lineage {
         }
         let replacements: Vec<ClusterId> = all.iter().flat_map(|of| of.clusters().skip(1)).collect();
         all.retain(|lineage| !replacements.contains(&lineage.first));
-        let selected = match known.and_then(|known| all.iter().find(|of| of.clusters().any(|cluster| cluster == known))) {
+        let selected = match known
+            .and_then(|known| all.iter().find(|of| of.clusters().any(|cluster| cluster == known)))
+        {
             Some(lineage) => vec![lineage],
             None => all.iter().filter(|lineage| all.len() == 1 || is_preferred(lineage)).collect(),
         };
         let url = bucket.url();
         match selected[..] {
             [lineage] => Ok(lineage.clone()),
-            _ if all.is_empty() => Err(failed(format!("{url} has no archive; pass --from with the archive.url of the cluster"))),
+            _ if all.is_empty() => {
+                Err(failed(format!("{url} has no archive; pass --from with the archive.url of the cluster")))
+            }
             _ => {
                 let choices: Vec<String> = all.iter().map(|lineage| lineage.current().to_string()).collect();
-                Err(failed(format!("{url} has the archives of several clusters; pass --cluster with one of {}", choices.join(", "))))
+                Err(failed(format!(
+                    "{url} has the archives of several clusters; pass --cluster with one of {}",
+                    choices.join(", ")
+                )))
             }
         }
     }

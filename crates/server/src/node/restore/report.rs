@@ -90,7 +90,11 @@ pub(super) fn age(plan: &ClusterPlan) -> Duration {
 }
 
 pub(super) fn set_aside(found: &Identity, path: &Path) {
-    print(&format!("Moved the data of cluster {} to {}. Delete it when you no longer need it.", found.cluster, path.display()));
+    print(&format!(
+        "Moved the data of cluster {} to {}. Delete it when you no longer need it.",
+        found.cluster,
+        path.display()
+    ));
 }
 
 pub(super) fn failover_steps(cluster: ClusterId, has_restored: bool, no_start: bool) -> String {

@@ -35,11 +35,16 @@ pub struct Options {
 pub(crate) async fn run(configured: Config, options: &Options) -> Result<(), Error> {
     let mut point_time = None;
     let result = update(&configured, options, &mut point_time).await;
-    let written = options.metrics_file.as_ref().map_or(Ok(()), |path| write_metrics(path, result.is_ok(), point_time));
+    let written =
+        options.metrics_file.as_ref().map_or(Ok(()), |path| write_metrics(path, result.is_ok(), point_time));
     result.and(written.map_err(Error::Failed))
 }
 
-async fn update(configured: &Config, options: &Options, point_time: &mut Option<TimestampMs>) -> Result<(), Error> {
+async fn update(
+    configured: &Config,
+    options: &Options,
+    point_time: &mut Option<TimestampMs>,
+) -> Result<(), Error> {
     let source = Source::open(configured, options.source.from.as_deref())?;
     let cluster = select_source(configured, &source, options.source.cluster).await?;
     let request = RestoreCluster {
@@ -52,16 +57,23 @@ async fn update(configured: &Config, options: &Options, point_time: &mut Option<
     *point_time = Some(plan.point.time);
     let directory = Directory::new(&source.bucket, cluster);
     if directory.last_point().await.map_err(failed)? == Some(plan.point.number) {
-        report::print("The cluster is retired, and this is its last point. Run `flotilla-server failover` on each node.");
+        report::print(
+            "The cluster is retired, and this is its last point. Run `flotilla-server failover` on each node.",
+        );
         return Ok(());
     }
     check_age(&plan, configured.archive.interval)
 }
 
 /// Also moves aside what the directory has of a cluster that is no longer followed.
-async fn select_source(config: &Config, source: &Source, wanted: Option<ClusterId>) -> Result<ClusterId, Error> {
+async fn select_source(
+    config: &Config,
+    source: &Source,
+    wanted: Option<ClusterId>,
+) -> Result<ClusterId, Error> {
     let (data_dir, bucket) = (&config.data_dir, &source.bucket);
-    let (found, followed) = (Identity::read(data_dir), directory::earlier(data_dir).map(|(source, _)| source));
+    let (found, followed) =
+        (Identity::read(data_dir), directory::earlier(data_dir).map(|(source, _)| source));
     let held = found.as_ref().map(|found| found.cluster);
     let cluster = match wanted.or(followed) {
         Some(cluster) => cluster,
@@ -70,9 +82,13 @@ async fn select_source(config: &Config, source: &Source, wanted: Option<ClusterI
     if let Some(successor) = Directory::new(bucket, cluster).successor().await.map_err(failed)? {
         let id = successor.cluster;
         return Err(failed(if Some(id) == held {
-            format!("this node has taken over from cluster {cluster}; stop the standby's timer, and run `flotilla-server failover`")
+            format!(
+                "this node has taken over from cluster {cluster}; stop the standby's timer, and run `flotilla-server failover`"
+            )
         } else {
-            format!("cluster {id} has taken over from {cluster}; pass --cluster {id} to follow it from the start")
+            format!(
+                "cluster {id} has taken over from {cluster}; pass --cluster {id} to follow it from the start"
+            )
         }));
     }
     if let Some(found) = found.filter(|_| followed != Some(cluster)) {
@@ -106,13 +122,31 @@ fn check_age(plan: &ClusterPlan, own_interval: Duration) -> Result<(), Error> {
 
 /// Without a `point_time`, the file keeps that of the last update.
 fn write_metrics(path: &Path, is_current: bool, point_time: Option<TimestampMs>) -> Result<(), String> {
-    let earlier = || files::read(path).ok()??.lines().find_map(|line| line.strip_prefix(POINT_METRIC)?.trim().parse().ok());
+    let earlier = || {
+        files::read(path).ok()??.lines().find_map(|line| line.strip_prefix(POINT_METRIC)?.trim().parse().ok())
+    };
     let gauges = [
-        ("flotilla_standby_current", "1 if the last update succeeded and its restore point was not late", Some(i64::from(is_current))),
-        (POINT_METRIC, "Time of the restore point that the standby has", point_time.map(|time| time / 1000).or_else(earlier)),
-        ("flotilla_standby_update_timestamp_seconds", "Time at which the last update ended", Some(SystemClock::new().wall() / 1000)),
+        (
+            "flotilla_standby_current",
+            "1 if the last update succeeded and its restore point was not late",
+            Some(i64::from(is_current)),
+        ),
+        (
+            POINT_METRIC,
+            "Time of the restore point that the standby has",
+            point_time.map(|time| time / 1000).or_else(earlier),
+        ),
+        (
+            "flotilla_standby_update_timestamp_seconds",
+            "Time at which the last update ended",
+            Some(SystemClock::new().wall() / 1000),
+        ),
     ];
-    let lines = gauges.into_iter().filter_map(|(name, help, value)| Some(format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {}\n", value?)));
+    let lines = gauges.into_iter().filter_map(|(name, help, value)| {
+        Some(format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {}\n", value?))
+    });
     // The exporter runs as another user.
-    files::write_with(path, |file| file.set_permissions(PermissionsExt::from_mode(0o644)).map(|()| lines.collect()))
+    files::write_with(path, |file| {
+        file.set_permissions(PermissionsExt::from_mode(0o644)).map(|()| lines.collect())
+    })
 }
