@@ -84,7 +84,7 @@ class Site:
         return [self.build.directory / "flotilla-server", "--config", self.directory / f"{node}.toml", *words]
 
     def command(self, *words: object) -> list[object]:
-        return [self.build.directory / "flotilla", "--endpoints", ",".join(self.clients), "--tls-ca", self.ca, *words]
+        return [self.build.directory / "flotilla", "--endpoints", ",".join(self.clients), "--cafile", self.ca, *words]
 
     def start(self, *words: object) -> None:
         """The first node starts slightly earlier, as the manual asks of the standby's."""
@@ -111,13 +111,13 @@ class Site:
         output_of(self.command("archive", "flush"))
 
     def connect(self) -> flotilla_client.Client:
-        return flotilla_client.connect(self.clients, tls_ca=str(self.ca))
+        return flotilla_client.connect(self.clients, cafile=str(self.ca))
 
     def read(self, topic: str, text: str = "%v") -> Counter[str]:
         return Counter(output_of(self.command("consume", topic, "--until-end", "-f", f"{text}\n")).split())
 
     def is_writable(self) -> bool:
-        return attempt(self.command("--timeout", "2s", "produce", "ticks"), "probe\n").returncode == 0
+        return attempt(["timeout", 10, *self.command("produce", "ticks")], "probe\n").returncode == 0
 
 
 def attempt(command: list[object], text: str = "") -> subprocess.CompletedProcess[str]:
@@ -178,10 +178,13 @@ class Load:
     def kafka(self, site: Site) -> None:
         config = {"bootstrap.servers": ",".join(site.kafka), "security.protocol": "ssl", "ssl.ca.location": str(site.ca)}
         producer = confluent_kafka.Producer(config | {"enable.idempotence": "true", "log_level": "0"})
+
+        def on_delivery(error: object, sent: confluent_kafka.Message) -> None:
+            if not error:
+                self.acknowledge("kafka", (sent.value() or b"").decode())
+
         for value in self.values(site):
-            producer.produce(
-                "records", value, value, on_delivery=lambda error, sent: error or self.acknowledge("kafka", sent.value().decode())
-            )
+            producer.produce("records", value, value, on_delivery=on_delivery)
             producer.poll(0)
         producer.purge()
         producer.poll(0)
