@@ -634,7 +634,10 @@ mod tests {
         reports.values_mut().for_each(|report| report.non_members = vec![NodeId(4)]);
         let nodes = check_nodes(&[NodeId(2)], &[NodeId(2)].into(), &reports, &BTreeMap::new());
         assert_eq!(nodes.status, Status::Degraded);
-        assert!(nodes.detail.ends_with("not a member (start it with `join`): 4"), "{nodes:?}");
+        assert!(
+            nodes.detail.ends_with("not a member (start it with `join` and an empty data directory): 4"),
+            "{nodes:?}"
+        );
     }
 
     #[test]

@@ -450,7 +450,7 @@ impl Shard {
             ProposeError::Stopped => Error::Stopped { shard },
             ProposeError::Broken { why } => Error::Broken { shard, why },
             ProposeError::Unavailable { why } => Error::Refused { shard, why: why.into() },
-            error @ (ProposeError::Overloaded | ProposeError::LevelTooLow(_)) => {
+            error @ (ProposeError::Overloaded | ProposeError::Frozen | ProposeError::LevelTooLow(_)) => {
                 Error::Refused { shard, why: error.to_string() }
             }
         }

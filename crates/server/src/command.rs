@@ -141,7 +141,7 @@ fn execute(mut arguments: Arguments) -> u8 {
         arguments.settings.extend(overrides.settings.iter().cloned());
         match run_task(&arguments, &task) {
             Ok(started) if matches!(&task, Task::Failover { options, .. } if !options.no_start) => {
-                levels = Some(started)
+                levels = Some(started);
             }
             Ok(_) => return exit::CLEAN,
             Err(code) => return code,
@@ -321,10 +321,9 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
     };
     let scheme = if config.tls.is_on() { "https" } else { "http" };
     let mut is_restart = false;
-    systemd::notify_started_soon();
     let (node, name) = loop {
         let mut node = tokio::select! {
-            started = Node::start(config.clone(), startup) => match started {
+            started = systemd::starting(Node::start(config.clone(), startup)) => match started {
                 Ok(node) => node,
                 Err(error) => {
                     tracing::error!("{error}");
@@ -337,7 +336,6 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
                 return refused(&format!("received {name} during startup"), code);
             }
         };
-        systemd::notify_started();
         node.check_restarts(config.clone(), Arc::clone(&read));
         if arguments.dev {
             announce(&node, scheme, &config);

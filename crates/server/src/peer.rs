@@ -186,6 +186,11 @@ impl PeerTransport {
         self.set_announced(peer, address);
     }
 
+    /// The addresses that peers have reported for themselves.
+    pub(crate) fn announced(&self) -> Vec<(NodeId, String)> {
+        self.links.read().iter().filter_map(|(peer, link)| Some((*peer, link.announced()?))).collect()
+    }
+
     /// Adds the address that a known peer has reported for itself to those that are tried.
     pub(crate) fn set_announced(&self, peer: NodeId, address: &str) {
         if let Some(link) = self.links.read().get(&peer).filter(|_| is_advertisable(address)) {

@@ -12,8 +12,7 @@ use tracing::Level;
 /// because the next node may be started only after it returns.
 const START_WAIT: Duration = Duration::from_secs(3);
 
-/// Completes `systemctl start`.
-pub(crate) fn notify_started() {
+fn notify_started() {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
     let sent = UnixDatagram::unbound().and_then(|socket| {
         socket.set_nonblocking(true)?;
@@ -30,11 +29,17 @@ pub(crate) fn notify_started() {
     }
 }
 
-pub(crate) fn notify_started_soon() {
-    tokio::spawn(async {
-        tokio::time::sleep(START_WAIT).await;
+/// Runs the start of a node, and completes `systemctl start` unless it fails soon.
+pub(crate) async fn starting<T, E>(start: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+    let mut start = std::pin::pin!(start);
+    let early = tokio::time::timeout(START_WAIT, &mut start).await;
+    if !matches!(early, Ok(Err(_))) {
         notify_started();
-    });
+    }
+    match early {
+        Ok(result) => result,
+        Err(_) => start.await,
+    }
 }
 
 /// The start of a line on stderr. The journal removes it, and it is empty for any other destination.

@@ -94,7 +94,7 @@ impl Replaceable {
                     || name.starts_with(ASIDE_PREFIX);
             if is_of_cluster {
                 others.push(name);
-            } else if name == "ballast" || name.ends_with(".new") {
+            } else if name == "ballast" || Path::new(&name).extension().is_some_and(|of| of == "new") {
                 fs::remove_file(root.join(&name)).map_err(io_error("remove", root))?;
             }
         }

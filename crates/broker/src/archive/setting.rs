@@ -129,8 +129,9 @@ mod tests {
 
     #[test]
     fn a_change_keeps_the_fields_of_a_later_release() {
+        type Change<'a> = &'a dyn Fn(&mut State);
         let count = |count| move |state: &mut State| state.count = count;
-        let cases: [(&str, &dyn Fn(&mut State), Option<&str>); 6] = [
+        let cases: [(&str, Change<'_>, Option<&str>); 6] = [
             (r#"{"count":1}"#, &count(2), Some(r#"{"count":2}"#)),
             (r#"{"count":1}"#, &count(0), None),
             (r#"{"count":1,"later":7}"#, &count(0), Some(r#"{"count":0,"later":7}"#)),

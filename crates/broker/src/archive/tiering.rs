@@ -6,7 +6,7 @@
 //! again. Retention never searches in a remote chunk, and expires it as a whole. A slow partition is still sealed every hour,
 //! because that bounds its chain and applies its local retention.
 
-use super::findings::{Damaged, Finding, RecordFindings, VERIFICATION, Verification};
+use super::findings::{Damaged, Finding, RecordFindings, VERIFICATION};
 use super::identity::Witness;
 use super::merging::Limits;
 use super::replay::chunk_error;

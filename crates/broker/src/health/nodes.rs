@@ -25,7 +25,7 @@ pub(super) fn check_nodes(
     let problems: Vec<String> = [
         ("no response from", silent),
         ("out of service (see quarantine)", running),
-        ("in initial_nodes but not a member (start it with `join`)", non_members),
+        ("in initial_nodes but not a member (start it with `join` and an empty data directory)", non_members),
     ]
     .into_iter()
     .filter(|(_, nodes)| !nodes.is_empty())

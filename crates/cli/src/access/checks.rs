@@ -66,7 +66,12 @@ async fn all_principals(admin: &Admin, names: BTreeSet<&str>) {
         // Older nodes do not have this call.
         let passwords = admin.passwords(None).await.unwrap_or_default();
         let users: Vec<&str> = passwords.iter().map(|password| password.principal.as_str()).collect();
-        warn_all(names.iter().take(CHECKED_MAX).filter_map(|name| principals::unmatched(name, &tokens, &users, &others)));
+        warn_all(
+            names
+                .iter()
+                .take(CHECKED_MAX)
+                .filter_map(|name| principals::unmatched(name, &tokens, &users, &others)),
+        );
         Ok(())
     })
     .await;
@@ -110,7 +115,9 @@ async fn unmatched_resources(admin: &Admin, class: ResourceClass, patterns: BTre
             }
             ResourceClass::Cluster | ResourceClass::TransactionalId => Vec::new(),
         };
-        warn_all(patterns.iter().take(CHECKED_MAX).filter_map(|pattern| resources::unmatched(pattern, &existing)));
+        warn_all(
+            patterns.iter().take(CHECKED_MAX).filter_map(|pattern| resources::unmatched(pattern, &existing)),
+        );
         Ok(())
     })
     .await;

@@ -22,6 +22,8 @@ const MARGIN_MS: u64 = 60_000;
 /// Limits the effect of a wrong clock.
 const SKIPPED_MAX: u64 = 1 << 48;
 
+type Stored = (Option<TimestampMs>, Vec<(Offset, Offset)>);
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct History {
     /// Set until the next append: the time from which records may be lost.
@@ -45,7 +47,7 @@ impl History {
         }
     }
 
-    fn value(&self) -> Option<(Option<TimestampMs>, Vec<(Offset, Offset)>)> {
+    fn value(&self) -> Option<Stored> {
         (*self != Self::default()).then(|| (self.lost_since, self.skipped.0.clone()))
     }
 

@@ -15,6 +15,12 @@ pub struct DiscoverResponse {
     /// See Hello.peer_address. Empty while the node has no membership.
     #[prost(string, tag = "5")]
     pub peer_address: ::prost::alloc::string::String,
+    /// The addresses that other nodes have reported to this one, which may be newer than the membership.
+    #[prost(map = "uint32, string", tag = "6")]
+    pub announced_addresses: ::std::collections::HashMap<
+        u32,
+        ::prost::alloc::string::String,
+    >,
 }
 /// The members and removals that a node knows. Empty if it does not belong to an existing cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -3424,6 +3424,9 @@ pub struct ArchiveStatus {
     /// The number of consecutive attempts to write a point in which an upload has failed.
     #[prost(int32, tag = "11")]
     pub failed_attempts: i32,
+    /// Set if the cluster is retired.
+    #[prost(message, optional, tag = "12")]
+    pub retirement: ::core::option::Option<Retirement>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRestorePointsRequest {
@@ -3459,6 +3462,32 @@ pub struct FlushArchiveResponse {
 pub struct AdoptArchiveRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdoptArchiveResponse {}
+/// A retired cluster is read-only. Changes fail with INVALID_ARGUMENT and the metadata `read_only`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Retirement {
+    /// The restore point that has everything that the cluster has acknowledged. 0 until it is complete.
+    #[prost(int64, tag = "1")]
+    pub last_point: i64,
+    /// The cluster that has taken over, if any.
+    #[prost(string, tag = "2")]
+    pub successor_cluster_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetireClusterRequest {
+    /// For this long, running jobs, offset commits and transactions can still complete. At most one hour.
+    #[prost(message, optional, tag = "1")]
+    pub grace: ::core::option::Option<::prost_types::Duration>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetireClusterResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeClusterRequest {
+    /// Resume even if another cluster has taken over. Both are then writable.
+    #[prost(bool, tag = "1")]
+    pub force: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeClusterResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseRestorePointRequest {
     /// One of ArchiveStatus.held_points.
@@ -3988,6 +4017,10 @@ pub mod health {
         /// For `access`, the nodes that accept anonymous clients. For `quarantine`, the quarantined nodes.
         #[prost(int32, repeated, tag = "5")]
         pub nodes: ::prost::alloc::vec::Vec<i32>,
+        /// Whether it concerns the groups, schedules or restored topics of applications. Maintenance need
+        /// not wait for those.
+        #[prost(bool, tag = "6")]
+        pub of_applications: bool,
     }
     #[derive(
         Clone,
@@ -5719,7 +5752,8 @@ pub mod cluster_client {
             self.inner.unary(req, path, codec).await
         }
         /// Continues with a bucket that has lost the cluster's last objects, or that another cluster with the
-        /// same ID has used. The next point is uploaded in full. Retries are safe.
+        /// same ID has used. The next point is uploaded in full. If no node has an archive any longer, it
+        /// confirms that. Retries are safe.
         pub async fn adopt_archive(
             &mut self,
             request: impl tonic::IntoRequest<super::AdoptArchiveRequest>,
@@ -5742,6 +5776,57 @@ pub mod cluster_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "AdoptArchive"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes the cluster read-only for a failover, and then writes its last restore point. Poll
+        /// GetArchiveStatus until `retirement.last_point` is set. Retries are safe. Requires feature level 17.
+        pub async fn retire_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RetireClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetireClusterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/RetireCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "RetireCluster"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes a retired cluster writable again. Retries are safe.
+        pub async fn resume_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeClusterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/ResumeCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "ResumeCluster"));
             self.inner.unary(req, path, codec).await
         }
         /// Lets a point from before a forced recovery expire. Fails with NOT_FOUND if it is not held. In a
@@ -6111,12 +6196,30 @@ pub mod cluster_server {
             tonic::Status,
         >;
         /// Continues with a bucket that has lost the cluster's last objects, or that another cluster with the
-        /// same ID has used. The next point is uploaded in full. Retries are safe.
+        /// same ID has used. The next point is uploaded in full. If no node has an archive any longer, it
+        /// confirms that. Retries are safe.
         async fn adopt_archive(
             &self,
             request: tonic::Request<super::AdoptArchiveRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AdoptArchiveResponse>,
+            tonic::Status,
+        >;
+        /// Makes the cluster read-only for a failover, and then writes its last restore point. Poll
+        /// GetArchiveStatus until `retirement.last_point` is set. Retries are safe. Requires feature level 17.
+        async fn retire_cluster(
+            &self,
+            request: tonic::Request<super::RetireClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetireClusterResponse>,
+            tonic::Status,
+        >;
+        /// Makes a retired cluster writable again. Retries are safe.
+        async fn resume_cluster(
+            &self,
+            request: tonic::Request<super::ResumeClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeClusterResponse>,
             tonic::Status,
         >;
         /// Lets a point from before a forced recovery expire. Fails with NOT_FOUND if it is not held. In a
@@ -7573,6 +7676,96 @@ pub mod cluster_server {
                     };
                     Box::pin(fut)
                 }
+                "/flotilla.v1.Cluster/RetireCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct RetireClusterSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::RetireClusterRequest>
+                    for RetireClusterSvc<T> {
+                        type Response = super::RetireClusterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RetireClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::retire_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RetireClusterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/ResumeCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResumeClusterSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::ResumeClusterRequest>
+                    for ResumeClusterSvc<T> {
+                        type Response = super::ResumeClusterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResumeClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::resume_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResumeClusterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/flotilla.v1.Cluster/ReleaseRestorePoint" => {
                     #[allow(non_camel_case_types)]
                     struct ReleaseRestorePointSvc<T: Cluster>(pub Arc<T>);
@@ -7970,7 +8163,7 @@ pub struct FetchedPartition {
     #[prost(int64, tag = "8")]
     pub next_offset: i64,
     /// Set if a forced recovery after last_fetched_epoch has lost the records from this offset up to
-    /// fetch_offset. Their offsets are reused for other records. The response has no batches, and
+    /// fetch_offset. Below feature level 17, they are reused. The response has no batches, and
     /// next_offset equals this offset. It is returned at once, and takes precedence over
     /// OFFSET_OUT_OF_RANGE. If the offset has been deleted, this is the log start offset instead.
     #[prost(int64, optional, tag = "9")]

@@ -106,7 +106,12 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
         heal::start(&context, quarantine, &own, &transport, &peers.discovery, &restart, &mut tasks);
     }
     if storage.is_err() || !config.join.is_empty() {
-        tasks.spawn(watch::seeds(config.clone(), Arc::clone(&transport), context.phases.clone()));
+        tasks.spawn(watch::seeds(
+            config.clone(),
+            Arc::clone(&broker),
+            Arc::clone(&transport),
+            context.phases.clone(),
+        ));
     }
     let (data_dir, store) = (config.data_dir.clone(), transport.registry().me().store);
     let (metrics, phases) = (context.metrics.clone(), context.phases.clone());

@@ -10,6 +10,7 @@ use crate::peer::seeds::discover;
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::Broker;
 use flotilla_raft::{PeerState, Transport as _};
+use flotilla_types::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic_health::server::HealthReporter;
@@ -131,13 +132,21 @@ pub(super) fn apply_routes(broker: &Broker, transport: &PeerTransport) {
     }
 }
 
-/// Requests the members while no peer is connected. The known peers may have moved, and they or this node may have been
+/// Requests the members while no peer or no leader of the controller is known. The known peers may have moved, and they or this node may have been
 /// removed.
-pub(super) async fn seeds(config: Config, transport: Arc<PeerTransport>, phases: Phases) {
+pub(super) async fn seeds(
+    config: Config,
+    broker: Arc<Broker>,
+    transport: Arc<PeerTransport>,
+    phases: Phases,
+) {
     let search = async {
         loop {
             tokio::time::sleep(SEED_INTERVAL).await;
-            if transport.peers().into_iter().any(|peer| transport.state(peer) == PeerState::Up) {
+            let is_down = |peer: NodeId| transport.state(peer) != PeerState::Up;
+            let is_needed =
+                transport.peers().into_iter().all(is_down) || broker.routes().controller.is_none();
+            if !is_needed {
                 continue;
             }
             let addresses = join::request::addresses(&config, transport.registry().members());
@@ -146,6 +155,9 @@ pub(super) async fn seeds(config: Config, transport: Arc<PeerTransport>, phases:
             for seed in &discovered.seeds {
                 if seed.cluster == config.cluster_id {
                     transport.set_announced(seed.node, &seed.advertised);
+                    for (peer, address) in seed.announced.iter().filter(|(peer, _)| is_down(*peer)) {
+                        transport.set_announced(*peer, address);
+                    }
                 }
             }
         }

@@ -63,10 +63,14 @@ impl NodeState {
     }
 
     fn registry(&self) -> Option<&PeerRegistry> {
+        self.transport().map(PeerTransport::registry)
+    }
+
+    fn transport(&self) -> Option<&PeerTransport> {
         match self {
             Self::Opening | Self::Empty { .. } | Self::Joining => None,
             Self::Starting(transport) | Self::Serving(transport, _) | Self::Quarantined(transport) => {
-                Some(transport.registry())
+                Some(transport)
             }
         }
     }
@@ -181,6 +185,12 @@ impl Discovery for DiscoveryService {
             node_id: node.get(),
             state: state.to_wire().into(),
             membership: state.membership(),
+            announced_addresses: state
+                .transport()
+                .into_iter()
+                .flat_map(PeerTransport::announced)
+                .map(|(node, at)| (node.get(), at))
+                .collect(),
             peer_address: state.registry().map(|registry| registry.address().to_owned()).unwrap_or_default(),
         }))
     }

@@ -111,6 +111,10 @@ impl Link {
         }
     }
 
+    pub(super) fn announced(&self) -> Option<String> {
+        self.announced.lock().clone()
+    }
+
     pub(super) fn set_announced(&self, address: &str) {
         let mut announced = self.announced.lock();
         if announced.as_deref() != Some(address) {

@@ -24,6 +24,8 @@ pub(crate) struct Seed {
     pub(crate) socket: SocketAddr,
     /// Its own peer address, if it has reported one.
     pub(crate) advertised: String,
+    /// The addresses that other nodes have reported to it.
+    pub(crate) announced: Vec<(NodeId, String)>,
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
     pub(crate) state: wire::NodeState,
@@ -126,6 +128,11 @@ async fn contact<'a>(
             address: address.to_owned(),
             socket,
             advertised: response.peer_address.clone(),
+            announced: response
+                .announced_addresses
+                .iter()
+                .map(|(node, at)| (NodeId(*node), at.clone()))
+                .collect(),
             cluster: ClusterId(cluster),
             node: NodeId(response.node_id),
             state: response.state(),

@@ -7,7 +7,7 @@ use super::{Coordinators, PLAN_RETRY_TIME, restored_term};
 use crate::access::dead_letters::additional_readers;
 use crate::archive::point::{self, Point, PointTopic};
 use crate::archive::replay::Archive;
-use crate::archive::state::{self, TopicRestore};
+use crate::archive::state::TopicRestore;
 use crate::archive::verify::Depth;
 use crate::archive::{Archiver, Error, PointSummary, setting};
 use crate::core::control::{self, ControllerLeader, ShardLeader, read_state};

@@ -44,7 +44,7 @@ async fn producers_are_refused_and_workers_free_the_space() {
             for (node, free) in [2, 3].map(NodeId).into_iter().zip(followers).filter(|_| stored == 100) {
                 match free {
                     Some(free) => {
-                        cluster.store(node).set_disk_bytes(cluster.store(node).disk().unwrap().used + free)
+                        cluster.store(node).set_disk_bytes(cluster.store(node).disk().unwrap().used + free);
                     }
                     None => cluster.kill(node),
                 }

@@ -189,14 +189,14 @@ impl Takeover<'_> {
 
     /// A source that still runs writes a last point when it finds its successor.
     async fn await_last_point(&self, from: ClusterId) -> Result<Failover, Error> {
-        let (directory, deadline) = (self.directory(from), tokio::time::Instant::now() + FENCE_TIME);
-        while directory.last_point().await.map_err(failed)?.is_none() {
-            if tokio::time::Instant::now() >= deadline {
-                return Ok(Failover::Unplanned);
+        let directory = self.directory(from);
+        for _ in 0..FENCE_TIME.as_millis() / POLL_INTERVAL.as_millis() {
+            if directory.last_point().await.map_err(failed)?.is_some() {
+                return Ok(Failover::Planned);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Ok(Failover::Planned)
+        Ok(Failover::Unplanned)
     }
 
     fn request(&self, from: ClusterId, failover: Option<Failover>) -> RestoreCluster {

@@ -1,5 +1,7 @@
 //! Windows in front of a modeled disk.
 
+#![expect(clippy::disallowed_methods, reason = "the model runs on the paused clock")]
+
 use super::*;
 use futures::FutureExt;
 use futures::future::join_all;
