@@ -120,7 +120,7 @@ def overload(
 
         def count() -> None:
             stored = cluster.metric("flotilla_produce_bytes_total") / RECORD_BYTES
-            counts.append((time.monotonic(), stored, cluster.metric("flotilla_queue_settled_total")))
+            counts.append((time.monotonic(), stored, cluster.metric("flotilla_queue_settlements_total")))
 
         def observe() -> None:
             count()
@@ -218,7 +218,7 @@ def full(build: Build) -> None:
         launchers = dict.fromkeys(NODES, ("unshare", "--mount", "sh", "-c", mount))
         cluster = Cluster(run, replace(build, settings=settings), Conditions(), "anywhere", launchers)
         topic = cluster.create_topic(len(NODES))
-        output_of(cluster.command("topic", "update", topic, "--retention", "2s", "--yes"))
+        output_of(cluster.command("topic", "update", topic, "--retention", "2s"))
         output_of(cluster.command("queue", "create", "-g", "workers", topic))
         cluster.bench("produce", topic, "--size", RECORD_BYTES, "-n", 20_000, "-d", "5m")
         producer = start(cluster, "producer", "bench", "produce", topic, "--rate", 200, "--duration", "10m")
@@ -232,7 +232,7 @@ def full(build: Build) -> None:
         assert "DISK_FULL" in send(cluster, topic)
         producer.kill()
         start_workers(cluster, topic)
-        wait_for("the backlog", lambda: cluster.metric("flotilla_queue_settled_total") >= 20_000)
+        wait_for("the backlog", lambda: cluster.metric("flotilla_queue_settlements_total") >= 20_000)
         for node in NODES:
             wait_for("a write", partial(lambda node: "offset" in send(cluster, topic, node), node))
         wait_for("a healthy cluster", lambda: not problems(cluster, VICTIM))

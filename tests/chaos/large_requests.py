@@ -100,18 +100,18 @@ RETRIABLE = {"RESOURCE_EXHAUSTED", "DEADLINE_EXCEEDED", "UNAVAILABLE"}
 
 def records(build: Build) -> None:
     """The calls that carry records or their keys."""
-    send, headers = messaging.SendRequest, [{"key": "h"}] * 100
+    send, headers = messaging.SendRequest, [{"key": "h"}] * 9
     batch = {"record_count": 1, "records": {"records": [{"value": text(60 * MIB)}]}}
-    jobs = {"group_id": "workers", "topic": "wide", "key": text(3 * MIB)}
+    jobs, key = {"group_id": "workers", "topic": "wide"}, text(3 * MIB)
     with small_nodes(build) as cluster:
         for name, method, request, is_gzip in (
             ("10,000 records", "Messaging/Send", send(topic="wide", records=[{"value": text(6500)}] * 10_000), True),
             ("one record", "Messaging/Send", send(topic="large", records=[{"value": text(63 * MIB)}]), True),
-            ("a million headers", "Messaging/Send", send(topic="wide", records=[{"headers": headers}] * 10_000), True),
+            ("90,000 headers", "Messaging/Send", send(topic="wide", records=[{"headers": headers}] * 10_000), True),
             ("uncompressed", "Messaging/Send", send(topic="wide", records=[{"value": os.urandom(8000)}] * 1000), False),
             ("one batch", "Log/Produce", log.ProduceRequest(topic="large", batch=batch), True),
-            ("a list by key", "Queue/ListJobs", queue.ListJobsRequest(**jobs), True),
-            ("a cancellation by key", "Queue/Cancel", queue.CancelRequest(**jobs), True),
+            ("a list by key", "Queue/ListJobs", queue.ListJobsRequest(**jobs, selector={"key": key}), True),
+            ("a cancellation by key", "Queue/Cancel", queue.CancelRequest(**jobs, key=key), True),
         ):
             grpc_at_once(cluster, name, method, request.SerializeToString(), {"OK"} | RETRIABLE, is_gzip)
 

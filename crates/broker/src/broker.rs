@@ -305,6 +305,7 @@ impl Broker {
         });
         let backlogs = Arc::new(BacklogLimiter::new(groups.clone()));
         let writer = Arc::new(Writer {
+            expansions: crate::core::objects::Budget::new(core.config.produce_in_flight_bytes.0),
             core: core.clone(),
             transactions: transactions.clone(),
             backlogs,

@@ -65,6 +65,8 @@ pub(crate) struct Writer {
     pub backlogs: Arc<BacklogLimiter>,
     pub schemas: Arc<SchemaCache>,
     pub stages: StageHistograms,
+    /// The memory of the bodies that the work pool decompresses.
+    pub expansions: crate::core::objects::Budget,
 }
 
 /// The rules that a Kafka batch may be exempt from.
@@ -353,6 +355,7 @@ impl Writer {
         validator: Option<Validator>,
     ) -> Result<(Request, Checked), Error> {
         let when_full = if request.header.is_kafka() { WhenFull::Wait } else { WhenFull::Reject };
+        let _memory = self.expansions.reserve(check::expansion_bound(&request) as u64).await;
         let work = move || check::check(&request, rules, validator).map(|checked| (request, checked));
         self.pool.run_or(when_full, work).await.map_err(|full| Overloaded {
             what: "work pool",

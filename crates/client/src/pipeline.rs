@@ -241,9 +241,11 @@ impl Pipeline {
         self.stream.as_ref().and_then(|(stream, _)| stream.delayed_until())
     }
 
-    /// When an attempt of that moment is given up. A node that delays batches for a quota has its time after the delay.
+    /// When an attempt that began at `since` times out. A busy node reads a batch only after it has answered earlier ones, and
+    /// then responds in time by itself. A copy would only add to its load, so the timeout counts while the stream is silent.
     fn attempt_ends(&self, since: Monotonic) -> Monotonic {
-        since.max(self.delayed_until().unwrap_or(since)).plus(self.attempt_timeout())
+        let active_until = self.stream.as_ref().and_then(|(stream, _)| stream.active_until());
+        since.max(active_until.unwrap_or(since)).plus(self.attempt_timeout())
     }
 
     /// Whether the node is slow because of a quota.

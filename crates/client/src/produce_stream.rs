@@ -104,7 +104,7 @@ struct Answers(Mutex<Waiting>);
 #[derive(Debug, Default)]
 struct Waiting {
     by_correlation: HashMap<u64, oneshot::Sender<Attempt>>,
-    any_answered: bool,
+    answered_at: Option<Monotonic>,
     dead: bool,
     /// The node takes no batches before this, as its last answers said: their sender is ahead of its quota.
     delayed_until: Option<Monotonic>,
@@ -132,6 +132,12 @@ impl ProduceStream {
     /// Until when the node takes no batches because of a quota, if it has ever said so.
     pub(crate) fn delayed_until(&self) -> Option<Monotonic> {
         self.answers.0.lock().delayed_until
+    }
+
+    /// The time of the last response, or the end of the delay that it has announced.
+    pub(crate) fn active_until(&self) -> Option<Monotonic> {
+        let waiting = self.answers.0.lock();
+        waiting.answered_at.max(waiting.delayed_until)
     }
 
     /// Hands a batch over. After an error it was not handed over. What comes later through the receiver says
@@ -215,7 +221,7 @@ impl Answers {
     fn take(&self, answer: v1::ProduceResponse, now: Monotonic) {
         let waiting = {
             let mut waiting = self.0.lock();
-            waiting.any_answered = true;
+            waiting.answered_at = Some(now);
             if let Some(ms) = u64::try_from(answer.throttle_time_ms).ok().filter(|ms| *ms > 0) {
                 waiting.delayed_until = Some(now.plus(Duration::from_millis(ms)));
             }
@@ -229,7 +235,7 @@ impl Answers {
         let (waiting, any_answered) = {
             let mut waiting = self.0.lock();
             waiting.dead = true;
-            (std::mem::take(&mut waiting.by_correlation), waiting.any_answered)
+            (std::mem::take(&mut waiting.by_correlation), waiting.answered_at.is_some())
         };
         for (_, waiting) in waiting {
             let _ = waiting.send(Err(why(any_answered).into()));

@@ -6,6 +6,7 @@ use crate::liveness::claims::Claims;
 use crate::liveness::detector::Detector;
 use crate::liveness::support::Support;
 use crate::metrics::Metrics;
+use crate::network::budget::Budgets;
 use crate::pacer::Pacers;
 use crate::quiesce::ActiveShards;
 use crate::space::Spaces;
@@ -37,6 +38,7 @@ pub(crate) struct Links {
     pub metrics: Metrics,
     pub spans: Arc<Spans>,
     pub throttle: Throttle,
+    pub budgets: Budgets,
     pub gathering: Gathering,
     /// Requests without an answer yet. Bounded by the callers: each shard has a bounded pipeline per replica.
     waiting: Mutex<HashMap<u64, Asked>>,
@@ -127,6 +129,7 @@ impl Links {
             level,
             metrics: Metrics::default(),
             spans,
+            budgets: Budgets::default(),
             gathering: Gathering::default(),
             waiting: Mutex::default(),
             spaces: Mutex::default(),

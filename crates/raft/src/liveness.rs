@@ -182,7 +182,8 @@ impl Host {
     fn disk_report(&self) -> DiskReport {
         let condition = self.links.detector.lock().disk_condition();
         let is_full = self.links.spaces.lock().own != Space::Available;
-        DiskReport { condition, is_full, base_latency: self.store.load().base_latency }
+        let load = self.store.load();
+        DiskReport { condition, is_full, base_latency: load.base_latency, commit_bytes: load.commit_bytes }
     }
 
     fn publish_leaders(&self) {

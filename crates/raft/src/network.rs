@@ -1,5 +1,6 @@
 //! The consensus library's network over the transport: pipelined, bounded, with a deadline for every answer.
 
+pub(crate) mod budget;
 mod commit_pacer;
 mod pipeline;
 

@@ -112,6 +112,7 @@ const CASES: &[[&str; 4]] = &[
         "flotilla topic list --token-file $DIR/new; ! flotilla topic list --token-file $DIR/token",
     ],
     ["txn abort $(begin)", "true", "_ABORT", "flotilla txn describe $ID | grep _ABORT"],
+    ["cluster resume --force", "true", "make the cluster writable", "echo b | flotilla produce $ID"],
     [
         "cluster behavior 0.2",
         "flotilla cluster behavior 0.2 --yes",
@@ -126,8 +127,14 @@ const FUNCTIONS: &str = "register() { flotilla schema register $ID $1.avsc >&2; 
 commit() { flotilla group seek $ID.c$2 --topic $ID --to $1 --yes >&2; echo $ID.c$2; }
 is_at() { flotilla group seek $ID.c --to +0 --dry-run -o csv | grep ^$ID,0,$1,; }";
 /// These commands do not reach their prompt on a single node with a correct clock and without an archive.
-const UNREACHABLE: [&str; 5] =
-    ["archive adopt", "archive finish", "archive release", "cluster reset-time", "node remove"];
+const UNREACHABLE: [&str; 6] = [
+    "archive adopt",
+    "archive finish",
+    "archive release",
+    "cluster reset-time",
+    "cluster retire",
+    "node remove",
+];
 
 #[test]
 fn every_prompt_has_a_case() {

@@ -39,7 +39,10 @@ impl Archiver {
                 (previous, due) = (None, started.plus(CHECK_INTERVAL));
                 continue;
             };
-            if started < due || self.last_point().is_some() {
+            if self.last_point().is_some() {
+                due = started.plus(CHECK_INTERVAL);
+            }
+            if started < due {
                 continue;
             }
             let known = previous.take().filter(|(of, _)| *of == term).map(|(_, point)| point);

@@ -3,7 +3,7 @@
 //! One object per partition and point would cost a request for each partition, and reach the limit of 32,768 chunks in 23
 //! days. The cost of packs is that a record is uploaded up to twice: in a pack, and later in a chunk.
 
-use super::findings::{VERIFICATION};
+use super::findings::VERIFICATION;
 use super::identity::exist;
 use super::piece::{Location, PackId, Piece, Start};
 use super::point::{ShardBackup, Tail};

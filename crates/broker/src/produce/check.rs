@@ -202,6 +202,20 @@ fn without_timestamps(header: &mut BatchHeader, plain: &[u8]) -> Result<Bytes, E
     Ok(body.into())
 }
 
+/// The most memory that the decompressed body can take, without reading it.
+pub(super) fn expansion_bound(request: &Request) -> usize {
+    const GZIP_MAX_RATIO: usize = 1032;
+    let (header, body) = (&request.header, &request.body);
+    let bound = match header.is_kafka().then(|| kafka::codec(body)) {
+        None if header.compression == Compression::None => 0,
+        None => compression::decompressed_bound(header.compression, body),
+        Some(_) if !kafka::is_compressed(body) => 0,
+        Some(Ok(kafka::Codec::Gzip)) => body.len().saturating_mul(GZIP_MAX_RATIO),
+        Some(_) => kafka::decompressed_bound(body).unwrap_or(usize::MAX),
+    };
+    bound.min(limits::BODY_MAX_BYTES)
+}
+
 /// The records are converted only for a schema check.
 fn check_kafka(
     header: BatchHeader,

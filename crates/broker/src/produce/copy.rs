@@ -1,8 +1,9 @@
 //! Appends the cluster's copies of stored records: dead letters and their replays.
 //!
-//! A copy completes accepted work, so it does not wait behind producers for the disks. It is also exempt from the rules about content and from backpressure by groups,
-//! because a record is often a dead letter for breaking such a rule, and no producer could correct it: the size limits, the
-//! encoding, the schema, the timestamp rules, `max_backlog` and `min.insync.replicas`.
+//! A copy completes accepted work, so it takes its turn for the disks but is never refused there. It is also exempt from the
+//! rules about content and from backpressure by groups, because a record is often a dead letter for breaking such a rule, and
+//! no producer could correct it: the size limits, the encoding, the schema, the timestamp rules, `max_backlog` and
+//! `min.insync.replicas`.
 
 use super::join::Prepared;
 use super::{Answer, Error, Pending, ProduceTrace, Request, Writer, dedup};
@@ -26,7 +27,10 @@ impl Writer {
         let located = self.locate(&routes, &request.topic, request.partition, request.topic_id)?;
         self.check_writable(located.topic, &located.shard)?;
         let (shard, term) = (located.shard, located.leadership.term);
-        let held = (permit, self.admission.enter(shard.id(), bytes, timeout, now).await?);
+        let paced =
+            self.pace((&shard, &located.leadership.voters), located.topic.id, bytes, timeout / 2).await;
+        let mut held = (permit, self.admission.enter(shard.id(), bytes, timeout, now).await?);
+        held.1.ticket = paced.unwrap_or_default();
         let append = Append {
             append_time: self.clock.wall(),
             expected_offset: None,

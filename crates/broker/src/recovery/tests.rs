@@ -66,7 +66,7 @@ async fn a_lagging_survivor_continues_alone_until_the_lost_nodes_heal() {
     assert_eq!(fixture.apply(&plan).await.groups, plan.groups);
     assert_eq!(survivor.metrics().forced_shards.get(), 3);
     assert_eq!(fixture.committed_offset("billing").await, Some(2));
-    assert_eq!(fixture.produce("orders", "x").await.base_offset, Offset(2));
+    assert!(fixture.produce("orders", "x").await.base_offset > Offset(4), "a lost offset is not reused");
     fixture.assert_records("orders", "abx").await;
     fixture.topic("audit", &[3]).await;
     fixture.produce("audit", "y").await;
@@ -97,7 +97,7 @@ async fn the_longest_surviving_log_is_kept() {
     let plan = fixture.recover(&[1, 2, 3]).await;
     let expected = ["controller from 5", "coordinator 1 empty on 4", "orders/0 from 5", "late/0 from 5"];
     assert_eq!(sources_of(&plan), expected);
-    fixture.produce("orders", "d").await;
+    let last = fixture.produce("orders", "d").await.base_offset;
     fixture.assert_records("orders", "abcd").await;
     fixture.assert_records("late", "l").await;
 
@@ -107,7 +107,7 @@ async fn the_longest_surviving_log_is_kept() {
     replicate().await;
     let replica = fixture.cluster.broker(NodeId(4)).core.shard(orders).unwrap();
     assert_eq!(replica.replica_id(), ReplicaId::first(NodeId(4)), "the other survivor keeps its replica");
-    assert_eq!(replica.progress().high_watermark, Offset(4));
+    assert_eq!(replica.progress().high_watermark, Offset(last.get() + 1));
 }
 
 /// Clients ignore metadata and leaders that seem older than those they have seen.
@@ -213,8 +213,8 @@ async fn a_queue_group_redelivers_the_records_whose_acknowledgement_is_lost() {
     assert_eq!(process(&fixture, 1).await, [1]);
     fixture.lose(&[1, 2]).await;
     fixture.recover(&[1, 2]).await;
-    fixture.produce("orders", "d").await;
-    assert_eq!(process(&fixture, 3).await, [1, 2, 3]);
+    let new = fixture.produce("orders", "d").await.base_offset;
+    assert_eq!(process(&fixture, 3).await, [1, 2, new.get()]);
 }
 
 /// Partitions with one and two replicas lose node 3, and the controller keeps its majority.

@@ -74,6 +74,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("cluster reset-time", ""),
     ("cluster scrub", ""),
     ("cluster recover", ""),
+    ("cluster retire", ""),
+    ("cluster resume", ""),
     ("node add", "4"),
     ("node drain", "4 5"),
     ("node remove", "4 5"),

@@ -174,5 +174,6 @@ async fn deletions_share_one_restore_point_and_producers_retry_until_the_restore
     .await;
     assert_eq!(client.produce(&produce_request(0, batch("b"))).await.0, 19);
     assert!(broker.finish_restore(&context, Some(&request.topic), false, false).await.unwrap().is_finished);
-    assert_eq!(client.produce(&produce_request(0, batch("b"))).await, (0, 1));
+    let (code, offset) = client.produce(&produce_request(0, batch("b"))).await;
+    assert!(code == 0 && offset > 1, "a restored partition skips offsets: {code}, {offset}");
 }

@@ -224,6 +224,11 @@ impl Detector {
         Some((peer.report.as_ref()?.disk?.base_latency, fastest.unwrap_or_default() + peer.delay))
     }
 
+    /// The size of a peer's commits, if its disk's bandwidth limits them.
+    pub fn commit_bytes(&self, peer: NodeId) -> Option<usize> {
+        self.peers.get(&peer)?.report.as_ref()?.disk?.commit_bytes
+    }
+
     /// Without a report on the disk, a slow disk is reported as slow request threads, so that the node is given no leaders.
     pub fn report(&self, to: NodeId, data_connections: u8, disk: Option<DiskReport>) -> Report {
         let (peer, own) = (self.peers.get(&to), self.vitals.conditions(&self.config));

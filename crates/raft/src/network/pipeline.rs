@@ -1,5 +1,6 @@
 //! One stream of append requests from a leader to a replica: several in flight, answered in order.
 
+use super::budget::FREE_BYTES;
 use super::commit_pacer::CommitPacer;
 use super::{Network, Peer, failed, unreachable};
 use crate::lease::RequestStamp;
@@ -10,12 +11,14 @@ use crate::transport::{Frame, Lane};
 use crate::types::{LogId, Types};
 use crate::wire::{self, Answer, Refusal};
 use flotilla_types::{LogIndex, Mutant, ReplicaId, ShardId, planted};
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use std::collections::VecDeque;
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 
 /// A large request gets more time, or it would be sent again behind its first copy.
 const BYTES_PER_EXTRA_SECOND: usize = 4 << 20;
@@ -30,6 +33,14 @@ struct Sent {
     /// The last entry of the peer's log if it accepts this request.
     end: Option<LogId>,
     commit: Option<LogId>,
+    share: Option<OwnedSemaphorePermit>,
+}
+
+/// A request that waits for its share of the peer's [budget](super::budget).
+struct Held {
+    request: AppendEntriesRequest<Types>,
+    /// In a mutex only so that the pipeline is `Sync`.
+    share: parking_lot::Mutex<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
 }
 
 /// Append requests to one replica, answered in order.
@@ -41,6 +52,7 @@ pub(super) struct Pipeline<S> {
     ttl: Duration,
     input: Option<S>,
     sent: VecDeque<Sent>,
+    held: Option<Box<Held>>,
     bytes: usize,
     /// A request with a new commit index and no entries. The next entries or a notice carry that index too,
     /// and a frame of its own would cost the leader and the follower as much as an entry's.
@@ -74,14 +86,39 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             ttl,
             input: Some(input),
             sent: VecDeque::new(),
+            held: None,
             bytes: 0,
             waiting_commit: None,
             commit_pacer: CommitPacer::default(),
             pace: Pace::default(),
             failed: false,
         };
-        pipeline.send(first).await?;
+        if let Some(first) = pipeline.hold(first) {
+            pipeline.send(first).await?;
+        }
         Ok(pipeline)
+    }
+
+    /// Returns the request if it needs no share of the peer's budget.
+    fn hold(&mut self, request: AppendEntriesRequest<Types>) -> Option<AppendEntriesRequest<Types>> {
+        let (links, peer, bytes) = (&self.peer.links, self.to.node, weight(&request));
+        if request.entries.is_empty() || self.bytes + bytes <= FREE_BYTES {
+            return Some(request);
+        }
+        let Some(commit_bytes) = links.detector.lock().commit_bytes(peer) else { return Some(request) };
+        let share: BoxFuture<'static, _> = Box::pin(links.budgets.reserve(peer, bytes, commit_bytes));
+        self.held = Some(Box::new(Held { request, share: share.into() }));
+        None
+    }
+
+    async fn send_held(&mut self, share: Option<OwnedSemaphorePermit>) -> Result<(), RPCError<Types>> {
+        if let Some(held) = self.held.take() {
+            self.take(held.request).await?;
+        }
+        if let Some(sent) = self.sent.back_mut() {
+            sent.share = share;
+        }
+        Ok(())
     }
 
     /// Sends a request, or lets it wait if it has only a commit index.
@@ -157,6 +194,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             listed,
             end,
             commit: request.leader_commit.min(end),
+            share: None,
         });
         Ok(())
     }
@@ -172,7 +210,9 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             if self.input.is_none() && self.sent.is_empty() {
                 return None;
             }
-            let has_room = self.sent.len() < max_messages && self.bytes < max_bytes;
+            let is_held = self.held.is_some();
+            let is_idle = self.sent.is_empty();
+            let has_room = !is_held && self.sent.len() < max_messages && self.bytes < max_bytes;
             let input = if has_room { self.input.as_mut() } else { None };
             let oldest_bytes = self.sent.front().map_or(0, |sent| sent.bytes);
             let ttl = self.ttl + Duration::from_secs((oldest_bytes / BYTES_PER_EXTRA_SECOND) as u64);
@@ -191,6 +231,12 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
                     }
                     return Some(answer);
                 }
+                share = async { match self.held.as_mut() {
+                    Some(held) => held.share.get_mut().await,
+                    None => std::future::pending().await,
+                }} => Box::pin(self.send_held(share)).await,
+                // The input is not read meanwhile, so this is how the stream learns that it was cancelled.
+                () = async { tokio::time::sleep(ttl).await }, if is_held && is_idle => Err(failed(CallError::TimedOut(ttl))),
                 request = async { match input {
                     Some(input) => {
                         self.pace.ready(&self.peer.links.throttle, self.to.node, &self.peer.log).await;
@@ -198,7 +244,10 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
                     }
                     None => std::future::pending().await,
                 }} => match request {
-                    Some(request) => self.take(request).await,
+                    Some(request) => match self.hold(request) {
+                        Some(request) => self.take(request).await,
+                        None => Ok(()),
+                    },
                     None => {
                         self.input = None;
                         self.send_commit().await

@@ -80,6 +80,8 @@ pub(crate) struct DiskReport {
     pub is_full: bool,
     /// See [`flotilla_store::DiskLoad::base_latency`].
     pub base_latency: Duration,
+    /// See [`flotilla_store::DiskLoad::commit_bytes`].
+    pub commit_bytes: Option<usize>,
 }
 
 /// See [`crate::liveness::support`].
@@ -144,6 +146,7 @@ pub(crate) fn encode(liveness: &Liveness) -> Frame {
             out.put_u8(disk.condition as u8);
             out.put_flag(disk.is_full);
             out.put_u64_le(disk.base_latency.as_micros() as u64);
+            out.put_u64_le(disk.commit_bytes.unwrap_or(0) as u64);
         }
     }
     frame(FrameKind::Liveness, ShardId(0), with_crc(out))
@@ -170,6 +173,7 @@ fn extension(header: &mut Reader) -> Result<Extension, Malformed> {
             condition: condition(header)?,
             is_full: header.flag()?,
             base_latency: Duration::from_micros(header.u64()?),
+            commit_bytes: Some(header.u64()? as usize).filter(|bytes| *bytes > 0),
         });
     }
     Ok(Extension { report, promise })

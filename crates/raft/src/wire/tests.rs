@@ -257,10 +257,11 @@ fn the_state_of_the_disk_extends_a_liveness_frame() {
     let old = Liveness { suspends_timers: true, extension: Some(extension()), ..Liveness::default() };
     let mut new = old.clone();
     new.extension.as_mut().unwrap().report.disk = Some(DiskReport {
+        commit_bytes: Some(1 << 20),
         condition: Condition::Stalled,
         is_full: true,
         base_latency: Duration::from_millis(7),
     });
     assert_eq!(liveness::decode(&liveness::encode(&new)).unwrap(), new);
-    assert_eq!(liveness::encode(&new).header.len(), liveness::encode(&old).header.len() + 10);
+    assert_eq!(liveness::encode(&new).header.len(), liveness::encode(&old).header.len() + 18);
 }

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 /// Restores the offsets 0 to 2, and loses 3 to 5.
 async fn restored(config: TopicSettings) -> Site {
     let site = Site::start_with(1, config.clone(), |_| {}).await;
-    if config.cleanup.is_none() {
+    if config == TopicSettings::default() {
         site.create_queue().await;
     }
     site.write(3).await;

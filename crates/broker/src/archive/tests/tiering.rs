@@ -7,7 +7,7 @@ use crate::testing::{context, create, fetch_request};
 use flotilla_store::bucket::{Cause, Fault, Operation};
 use flotilla_testkit::{eventually, until};
 use flotilla_types::topic::{Cleanup, Retention, TopicSettings};
-use flotilla_types::{Offset, TopicName};
+use flotilla_types::{NodeId, Offset, TopicName};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::time::sleep;
@@ -60,6 +60,8 @@ async fn a_failing_bucket_is_reported_and_stops_only_the_local_retention() {
     site.fail(Some(Cause::Unavailable("reset".into())));
     site.write(10).await;
     site.configure(TopicSettings { retention: Some(Retention::For(SECOND)), ..tiered() }).await;
+    // The retention waits for the archive only while the disk has room.
+    site.cluster.store(NodeId(1)).set_disk_bytes(5 << 30);
     site.await_state("the retention", |state| state.log_start() == state.next_offset()).await;
 }
 

@@ -6,7 +6,8 @@ use crate::testing::{Cluster, batch, context, create, fetch_request};
 use crate::transactions::{Holder, InitProducer};
 use crate::{Broker, produce};
 use flotilla_types::{
-    NodeId, Offset, PartitionId, ProducerStamp, Reason, Sequence, ShardId, Term, TopicName, TransactionalId,
+    FeatureLevel, LevelRange, NodeId, Offset, PartitionId, ProducerStamp, Reason, Sequence, ShardId, Term,
+    TopicName, TransactionalId,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,6 +17,9 @@ use std::time::Duration;
 pub(crate) const KEPT: u64 = 6;
 /// The end of the log before the recovery.
 pub(crate) const OLD_END: u64 = 10;
+
+/// The last level at which a recovered partition reuses the lost offsets.
+pub(crate) const REUSES_OFFSETS: FeatureLevel = FeatureLevel::V0_3;
 
 /// Retries until `attempt` succeeds, for two minutes of the test's clock at most.
 async fn retry<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
@@ -41,8 +45,9 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     /// Appends up to [`OLD_END`]. One follower is disconnected after [`KEPT`] records.
-    pub(crate) async fn start() -> Self {
-        let cluster = Cluster::start(3, |config| config.balance_moves = 0).await;
+    pub(crate) async fn start(level: FeatureLevel) -> Self {
+        let builds = [Some(LevelRange::up_to(level)); 3];
+        let cluster = Cluster::start_builds(&builds, |config| config.balance_moves = 0).await;
         let broker = cluster.broker(NodeId(1));
         broker
             .create_topic(&context(), CreateTopic { replication_factor: 3, ..create("orders") })
@@ -128,7 +133,7 @@ impl Fixture {
 
 #[tokio::test(start_paused = true)]
 async fn a_position_beyond_the_recovered_end_diverges() {
-    let mut fixture = Fixture::start().await;
+    let mut fixture = Fixture::start(REUSES_OFFSETS).await;
     let old = fixture.epoch().await;
     fixture.recover().await;
     fixture.assert_diverges("no new records", old, KEPT).await;
@@ -158,8 +163,20 @@ async fn a_position_beyond_the_recovered_end_diverges() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_skipped_position_diverges_or_is_reported_as_lost() {
+    let mut fixture = Fixture::start(FeatureLevel::V0_4).await;
+    let old = fixture.epoch().await;
+    fixture.recover().await;
+    fixture.append(14).await;
+    fixture.assert_diverges("with an epoch", old, KEPT).await;
+    let lost = fixture.fetch(OLD_END, None, Duration::ZERO).await.error.unwrap();
+    assert_eq!(crate::fetch::first_lost_offset(&lost), Some(Offset(KEPT)));
+    assert!(fixture.fetch(KEPT, old, Duration::ZERO).await.batches[0].base_offset > Offset(OLD_END));
+}
+
+#[tokio::test(start_paused = true)]
 async fn aborted_batches_after_a_recovery_cause_no_false_divergence() {
-    let mut fixture = Fixture::start().await;
+    let mut fixture = Fixture::start(REUSES_OFFSETS).await;
     let old = fixture.epoch().await;
     fixture.recover().await;
     let (broker, id) = (fixture.leader().await, TransactionalId::new("aborts").unwrap());

@@ -105,7 +105,7 @@ fn can_lead(state: &StateDto, node: NodeId, reports: &BTreeMap<NodeId, NodeRepor
         !report.suspect.contains_key(&state.shard) && !report.incomplete.contains(&state.shard)
     };
     let mut voters = state.replicas.iter().filter(|replica| replica.role != Role::Learner);
-    voters.any(|replica| replica.node == node && replica.lag_entries <= CAUGHT_UP)
+    voters.any(|replica| replica.node == node && replica.lag_entries <= CAUGHT_UP && replica.is_in_sync())
         && reports.get(&node).is_some_and(is_intact)
 }
 

@@ -37,9 +37,9 @@ async fn a_commit_that_no_survivor_has_recorded_is_aborted_as_uncertain() {
 
     let plan = fixture.recover(&[1, 2]).await;
     assert_eq!(plan.transactions, [ended(&holder, None, &["group billing", "orders/0"])]);
-    fixture.produce("orders", "b").await;
+    let new = fixture.produce("orders", "b").await.base_offset;
     fixture.assert_records("orders", "ab").await;
-    assert_eq!(last_stable(), 3);
+    assert_eq!(last_stable(), new.get() + 1);
     assert_eq!(fixture.committed_offset("billing").await, Some(0));
 
     let stale = fixture.broker().end_transaction(&context(), holder.clone(), true).await;

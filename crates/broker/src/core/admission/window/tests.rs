@@ -18,7 +18,6 @@ fn window() -> Arc<Window> {
 /// Three leaders share a disk that writes in arrival order. Each has producers for 64 MiB.
 #[tokio::test(start_paused = true)]
 async fn a_disk_stays_busy_and_its_queue_short() {
-    const WARM_UP: Duration = Duration::from_secs(10);
     const MEASURED: Duration = Duration::from_secs(5);
     let ms = Duration::from_millis;
     // The bandwidth per second, the latency without a backlog, the size of a batch, and the longest commit.
@@ -29,7 +28,8 @@ async fn a_disk_stays_busy_and_its_queue_short() {
         (40 * MIB, ms(800), 256 * KIB, ms(1000)),
         (500 * MIB, ms(2), MIB, ms(200)),
     ] {
-        let start = Instant::now();
+        // The window grows once per commit time.
+        let (start, warm_up) = (Instant::now(), Duration::from_secs(10) + 100 * base);
         let (free_at, commits) = (RefCell::new(start), RefCell::new(Vec::new()));
         let now = || Monotonic(start.elapsed());
         let produce = async |(leader, window): (usize, Arc<Window>)| {
@@ -43,13 +43,13 @@ async fn a_disk_stays_busy_and_its_queue_short() {
                 *free_at.borrow_mut() = written;
                 sleep_until(written + base).await;
                 ticket.record_commit((proposed, now()), |_| Some(base));
-                if start.elapsed() > WARM_UP {
+                if start.elapsed() > warm_up {
                     commits.borrow_mut().push((leader, now().since(proposed)));
                 }
             }
         };
         let producers = (0..3).flat_map(|leader| vec![(leader, window()); (64 * MIB / bytes).min(128)]);
-        assert!(timeout(WARM_UP + MEASURED, join_all(producers.map(produce))).await.is_err());
+        assert!(timeout(warm_up + MEASURED, join_all(producers.map(produce))).await.is_err());
         let (commits, case) = (commits.take(), format!("{} MiB/s, {base:?}, {bytes} bytes", bandwidth / MIB));
         let utilization = (commits.len() * bytes) as f64 / (bandwidth as f64 * MEASURED.as_secs_f64());
         assert!(utilization > 0.9, "{case}: {utilization}");
