@@ -16,7 +16,7 @@ from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$flotilla_client/_proto/archive.proto\x12\x12\x66lotilla_client.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xea\x01\n\x0cRestorePoint\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12(\n\x04time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0btopic_count\x18\x03 \x01(\x05\x12\x17\n\x0fpartition_count\x18\x04 \x01(\x05\x12\x16\n\x0epartial_shards\x18\x05 \x01(\x05\x12\x10\n\x08problems\x18\x06 \x03(\t\x12\x10\n\x08topic_id\x18\x07 \x01(\t\x12\x1f\n\x12topic_offset_count\x18\x08 \x01(\x03H\x00\x88\x01\x01\x42\x15\n\x13_topic_offset_count\"\xc7\x01\n\rRestoreStatus\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x19\n\x11source_cluster_id\x18\x02 \x01(\t\x12\r\n\x05point\x18\x03 \x01(\x03\x12(\n\x04time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x17\n\x0fpartition_count\x18\x05 \x01(\x05\x12\x1b\n\x13readable_partitions\x18\x06 \x01(\x05\x12\x1d\n\x15replicated_partitions\x18\x07 \x01(\x05\"\x19\n\x17GetArchiveStatusRequest\"\xa6\x03\n\rArchiveStatus\x12\x0b\n\x03url\x18\x01 \x01(\t\x12+\n\x08interval\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12,\n\tretention\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x34\n\nlast_point\x18\x04 \x01(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x37\n\rlast_complete\x18\x05 \x01(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x10\n\x08problems\x18\x06 \x03(\t\x12\x33\n\x08restores\x18\x07 \x03(\x0b\x32!.flotilla_client.v1.RestoreStatus\x12\x37\n\rlast_verified\x18\x08 \x01(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x13\n\x0bheld_points\x18\t \x03(\x03\x12\x10\n\x08warnings\x18\n \x03(\t\x12\x17\n\x0f\x66\x61iled_attempts\x18\x0b \x01(\x05\"x\n\x18ListRestorePointsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12&\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\tpage_size\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"f\n\x19ListRestorePointsResponse\x12\x30\n\x06points\x18\x01 \x03(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\x15\n\x13\x46lushArchiveRequest\"%\n\x14\x46lushArchiveResponse\x12\r\n\x05point\x18\x01 \x01(\x03\"\x15\n\x13\x41\x64optArchiveRequest\"\x16\n\x14\x41\x64optArchiveResponse\"+\n\x1aReleaseRestorePointRequest\x12\r\n\x05point\x18\x01 \x01(\x03\"\x1d\n\x1bReleaseRestorePointResponse\"G\n\x14VerifyArchiveRequest\x12\r\n\x05point\x18\x01 \x01(\x03\x12\x0c\n\x04\x66ull\x18\x02 \x01(\x08\x12\x12\n\npage_token\x18\x03 \x01(\t\"\xcf\x01\n\x15VerifyArchiveResponse\x12/\n\x05point\x18\x01 \x01(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x16\n\x0e\x63hecked_shards\x18\x02 \x01(\x05\x12\x13\n\x0bshard_count\x18\x03 \x01(\x05\x12\x16\n\x0e\x63hecked_chunks\x18\x04 \x01(\x03\x12\x15\n\rchecked_bytes\x18\x05 \x01(\x03\x12\x10\n\x08problems\x18\x06 \x03(\t\x12\x17\n\x0fnext_page_token\x18\x07 \x01(\t\"\xa5\x01\n\x13RestoreTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08new_name\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0cwith_offsets\x18\x04 \x01(\x08\x12\x18\n\x10\x61\x63\x63\x65pt_data_loss\x18\x05 \x01(\x08\x12\x15\n\rvalidate_only\x18\x06 \x01(\x08\"\xc2\x01\n\x14RestoreTopicResponse\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\t\x12/\n\x05point\x18\x03 \x01(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x17\n\x0fpartition_count\x18\x04 \x01(\x05\x12\x1a\n\x12replication_factor\x18\x05 \x01(\x05\x12\x11\n\tgroup_ids\x18\x06 \x03(\t\x12\x10\n\x08warnings\x18\x07 \x03(\t\"K\n\x14\x46inishRestoreRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\"\x89\x02\n\x15\x46inishRestoreResponse\x12\x32\n\x07restore\x18\x01 \x01(\x0b\x32!.flotilla_client.v1.RestoreStatus\x12\x10\n\x08\x66inished\x18\x02 \x01(\x08\x12I\n\x08\x65xpiring\x18\x03 \x03(\x0b\x32\x37.flotilla_client.v1.FinishRestoreResponse.ExpiringTopic\x1a_\n\rExpiringTopic\x12\r\n\x05topic\x18\x01 \x01(\t\x12*\n\x06\x62\x65\x66ore\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0b\x61ll_records\x18\x03 \x01(\x08\x42)\n\x0b\x66lotilla.v1Z\x0c./flotillapb\xaa\x02\x0b\x46lotilla.V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$flotilla_client/_proto/archive.proto\x12\x12\x66lotilla_client.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xea\x01\n\x0cRestorePoint\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12(\n\x04time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0btopic_count\x18\x03 \x01(\x05\x12\x17\n\x0fpartition_count\x18\x04 \x01(\x05\x12\x16\n\x0epartial_shards\x18\x05 \x01(\x05\x12\x10\n\x08problems\x18\x06 \x03(\t\x12\x10\n\x08topic_id\x18\x07 \x01(\t\x12\x1f\n\x12topic_offset_count\x18\x08 \x01(\x03H\x00\x88\x01\x01\x42\x15\n\x13_topic_offset_count\"\xc7\x01\n\rRestoreStatus\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x19\n\x11source_cluster_id\x18\x02 \x01(\t\x12\r\n\x05point\x18\x03 \x01(\x03\x12(\n\x04time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x17\n\x0fpartition_count\x18\x05 \x01(\x05\x12\x1b\n\x13readable_partitions\x18\x06 \x01(\x05\x12\x1d\n\x15replicated_partitions\x18\x07 \x01(\x05\"\x19\n\x17GetArchiveStatusRequest\"\xda\x03\n\rArchiveStatus\x12\x0b\n\x03url\x18\x01 \x01(\t\x12+\n\x08interval\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12,\n\tretention\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x34\n\nlast_point\x18\x04 \x01(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x37\n\rlast_complete\x18\x05 \x01(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x10\n\x08problems\x18\x06 \x03(\t\x12\x33\n\x08restores\x18\x07 \x03(\x0b\x32!.flotilla_client.v1.RestoreStatus\x12\x37\n\rlast_verified\x18\x08 \x01(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x13\n\x0bheld_points\x18\t \x03(\x03\x12\x10\n\x08warnings\x18\n \x03(\t\x12\x17\n\x0f\x66\x61iled_attempts\x18\x0b \x01(\x05\x12\x32\n\nretirement\x18\x0c \x01(\x0b\x32\x1e.flotilla_client.v1.Retirement\"x\n\x18ListRestorePointsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12&\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x11\n\tpage_size\x18\x03 \x01(\x05\x12\x12\n\npage_token\x18\x04 \x01(\t\"f\n\x19ListRestorePointsResponse\x12\x30\n\x06points\x18\x01 \x03(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\x15\n\x13\x46lushArchiveRequest\"%\n\x14\x46lushArchiveResponse\x12\r\n\x05point\x18\x01 \x01(\x03\"\x15\n\x13\x41\x64optArchiveRequest\"\x16\n\x14\x41\x64optArchiveResponse\">\n\nRetirement\x12\x12\n\nlast_point\x18\x01 \x01(\x03\x12\x1c\n\x14successor_cluster_id\x18\x02 \x01(\t\"@\n\x14RetireClusterRequest\x12(\n\x05grace\x18\x01 \x01(\x0b\x32\x19.google.protobuf.Duration\"\x17\n\x15RetireClusterResponse\"%\n\x14ResumeClusterRequest\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\"\x17\n\x15ResumeClusterResponse\"+\n\x1aReleaseRestorePointRequest\x12\r\n\x05point\x18\x01 \x01(\x03\"\x1d\n\x1bReleaseRestorePointResponse\"G\n\x14VerifyArchiveRequest\x12\r\n\x05point\x18\x01 \x01(\x03\x12\x0c\n\x04\x66ull\x18\x02 \x01(\x08\x12\x12\n\npage_token\x18\x03 \x01(\t\"\xcf\x01\n\x15VerifyArchiveResponse\x12/\n\x05point\x18\x01 \x01(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x16\n\x0e\x63hecked_shards\x18\x02 \x01(\x05\x12\x13\n\x0bshard_count\x18\x03 \x01(\x05\x12\x16\n\x0e\x63hecked_chunks\x18\x04 \x01(\x03\x12\x15\n\rchecked_bytes\x18\x05 \x01(\x03\x12\x10\n\x08problems\x18\x06 \x03(\t\x12\x17\n\x0fnext_page_token\x18\x07 \x01(\t\"\xa5\x01\n\x13RestoreTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08new_name\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0cwith_offsets\x18\x04 \x01(\x08\x12\x18\n\x10\x61\x63\x63\x65pt_data_loss\x18\x05 \x01(\x08\x12\x15\n\rvalidate_only\x18\x06 \x01(\x08\"\xc2\x01\n\x14RestoreTopicResponse\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\t\x12/\n\x05point\x18\x03 \x01(\x0b\x32 .flotilla_client.v1.RestorePoint\x12\x17\n\x0fpartition_count\x18\x04 \x01(\x05\x12\x1a\n\x12replication_factor\x18\x05 \x01(\x05\x12\x11\n\tgroup_ids\x18\x06 \x03(\t\x12\x10\n\x08warnings\x18\x07 \x03(\t\"K\n\x14\x46inishRestoreRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\x12\x15\n\rvalidate_only\x18\x03 \x01(\x08\"\x89\x02\n\x15\x46inishRestoreResponse\x12\x32\n\x07restore\x18\x01 \x01(\x0b\x32!.flotilla_client.v1.RestoreStatus\x12\x10\n\x08\x66inished\x18\x02 \x01(\x08\x12I\n\x08\x65xpiring\x18\x03 \x03(\x0b\x32\x37.flotilla_client.v1.FinishRestoreResponse.ExpiringTopic\x1a_\n\rExpiringTopic\x12\r\n\x05topic\x18\x01 \x01(\t\x12*\n\x06\x62\x65\x66ore\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0b\x61ll_records\x18\x03 \x01(\x08\x42)\n\x0b\x66lotilla.v1Z\x0c./flotillapb\xaa\x02\x0b\x46lotilla.V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -31,35 +31,45 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_GETARCHIVESTATUSREQUEST']._serialized_start=564
   _globals['_GETARCHIVESTATUSREQUEST']._serialized_end=589
   _globals['_ARCHIVESTATUS']._serialized_start=592
-  _globals['_ARCHIVESTATUS']._serialized_end=1014
-  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_start=1016
-  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_end=1136
-  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_start=1138
-  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_end=1240
-  _globals['_FLUSHARCHIVEREQUEST']._serialized_start=1242
-  _globals['_FLUSHARCHIVEREQUEST']._serialized_end=1263
-  _globals['_FLUSHARCHIVERESPONSE']._serialized_start=1265
-  _globals['_FLUSHARCHIVERESPONSE']._serialized_end=1302
-  _globals['_ADOPTARCHIVEREQUEST']._serialized_start=1304
-  _globals['_ADOPTARCHIVEREQUEST']._serialized_end=1325
-  _globals['_ADOPTARCHIVERESPONSE']._serialized_start=1327
-  _globals['_ADOPTARCHIVERESPONSE']._serialized_end=1349
-  _globals['_RELEASERESTOREPOINTREQUEST']._serialized_start=1351
-  _globals['_RELEASERESTOREPOINTREQUEST']._serialized_end=1394
-  _globals['_RELEASERESTOREPOINTRESPONSE']._serialized_start=1396
-  _globals['_RELEASERESTOREPOINTRESPONSE']._serialized_end=1425
-  _globals['_VERIFYARCHIVEREQUEST']._serialized_start=1427
-  _globals['_VERIFYARCHIVEREQUEST']._serialized_end=1498
-  _globals['_VERIFYARCHIVERESPONSE']._serialized_start=1501
-  _globals['_VERIFYARCHIVERESPONSE']._serialized_end=1708
-  _globals['_RESTORETOPICREQUEST']._serialized_start=1711
-  _globals['_RESTORETOPICREQUEST']._serialized_end=1876
-  _globals['_RESTORETOPICRESPONSE']._serialized_start=1879
-  _globals['_RESTORETOPICRESPONSE']._serialized_end=2073
-  _globals['_FINISHRESTOREREQUEST']._serialized_start=2075
-  _globals['_FINISHRESTOREREQUEST']._serialized_end=2150
-  _globals['_FINISHRESTORERESPONSE']._serialized_start=2153
-  _globals['_FINISHRESTORERESPONSE']._serialized_end=2418
-  _globals['_FINISHRESTORERESPONSE_EXPIRINGTOPIC']._serialized_start=2323
-  _globals['_FINISHRESTORERESPONSE_EXPIRINGTOPIC']._serialized_end=2418
+  _globals['_ARCHIVESTATUS']._serialized_end=1066
+  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_start=1068
+  _globals['_LISTRESTOREPOINTSREQUEST']._serialized_end=1188
+  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_start=1190
+  _globals['_LISTRESTOREPOINTSRESPONSE']._serialized_end=1292
+  _globals['_FLUSHARCHIVEREQUEST']._serialized_start=1294
+  _globals['_FLUSHARCHIVEREQUEST']._serialized_end=1315
+  _globals['_FLUSHARCHIVERESPONSE']._serialized_start=1317
+  _globals['_FLUSHARCHIVERESPONSE']._serialized_end=1354
+  _globals['_ADOPTARCHIVEREQUEST']._serialized_start=1356
+  _globals['_ADOPTARCHIVEREQUEST']._serialized_end=1377
+  _globals['_ADOPTARCHIVERESPONSE']._serialized_start=1379
+  _globals['_ADOPTARCHIVERESPONSE']._serialized_end=1401
+  _globals['_RETIREMENT']._serialized_start=1403
+  _globals['_RETIREMENT']._serialized_end=1465
+  _globals['_RETIRECLUSTERREQUEST']._serialized_start=1467
+  _globals['_RETIRECLUSTERREQUEST']._serialized_end=1531
+  _globals['_RETIRECLUSTERRESPONSE']._serialized_start=1533
+  _globals['_RETIRECLUSTERRESPONSE']._serialized_end=1556
+  _globals['_RESUMECLUSTERREQUEST']._serialized_start=1558
+  _globals['_RESUMECLUSTERREQUEST']._serialized_end=1595
+  _globals['_RESUMECLUSTERRESPONSE']._serialized_start=1597
+  _globals['_RESUMECLUSTERRESPONSE']._serialized_end=1620
+  _globals['_RELEASERESTOREPOINTREQUEST']._serialized_start=1622
+  _globals['_RELEASERESTOREPOINTREQUEST']._serialized_end=1665
+  _globals['_RELEASERESTOREPOINTRESPONSE']._serialized_start=1667
+  _globals['_RELEASERESTOREPOINTRESPONSE']._serialized_end=1696
+  _globals['_VERIFYARCHIVEREQUEST']._serialized_start=1698
+  _globals['_VERIFYARCHIVEREQUEST']._serialized_end=1769
+  _globals['_VERIFYARCHIVERESPONSE']._serialized_start=1772
+  _globals['_VERIFYARCHIVERESPONSE']._serialized_end=1979
+  _globals['_RESTORETOPICREQUEST']._serialized_start=1982
+  _globals['_RESTORETOPICREQUEST']._serialized_end=2147
+  _globals['_RESTORETOPICRESPONSE']._serialized_start=2150
+  _globals['_RESTORETOPICRESPONSE']._serialized_end=2344
+  _globals['_FINISHRESTOREREQUEST']._serialized_start=2346
+  _globals['_FINISHRESTOREREQUEST']._serialized_end=2421
+  _globals['_FINISHRESTORERESPONSE']._serialized_start=2424
+  _globals['_FINISHRESTORERESPONSE']._serialized_end=2689
+  _globals['_FINISHRESTORERESPONSE_EXPIRINGTOPIC']._serialized_start=2594
+  _globals['_FINISHRESTORERESPONSE_EXPIRINGTOPIC']._serialized_end=2689
 # @@protoc_insertion_point(module_scope)

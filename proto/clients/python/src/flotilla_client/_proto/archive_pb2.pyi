@@ -50,7 +50,7 @@ class GetArchiveStatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class ArchiveStatus(_message.Message):
-    __slots__ = ("url", "interval", "retention", "last_point", "last_complete", "problems", "restores", "last_verified", "held_points", "warnings", "failed_attempts")
+    __slots__ = ("url", "interval", "retention", "last_point", "last_complete", "problems", "restores", "last_verified", "held_points", "warnings", "failed_attempts", "retirement")
     URL_FIELD_NUMBER: _ClassVar[int]
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     RETENTION_FIELD_NUMBER: _ClassVar[int]
@@ -62,6 +62,7 @@ class ArchiveStatus(_message.Message):
     HELD_POINTS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    RETIREMENT_FIELD_NUMBER: _ClassVar[int]
     url: str
     interval: _duration_pb2.Duration
     retention: _duration_pb2.Duration
@@ -73,7 +74,8 @@ class ArchiveStatus(_message.Message):
     held_points: _containers.RepeatedScalarFieldContainer[int]
     warnings: _containers.RepeatedScalarFieldContainer[str]
     failed_attempts: int
-    def __init__(self, url: _Optional[str] = ..., interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., last_point: _Optional[_Union[RestorePoint, _Mapping]] = ..., last_complete: _Optional[_Union[RestorePoint, _Mapping]] = ..., problems: _Optional[_Iterable[str]] = ..., restores: _Optional[_Iterable[_Union[RestoreStatus, _Mapping]]] = ..., last_verified: _Optional[_Union[RestorePoint, _Mapping]] = ..., held_points: _Optional[_Iterable[int]] = ..., warnings: _Optional[_Iterable[str]] = ..., failed_attempts: _Optional[int] = ...) -> None: ...
+    retirement: Retirement
+    def __init__(self, url: _Optional[str] = ..., interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., last_point: _Optional[_Union[RestorePoint, _Mapping]] = ..., last_complete: _Optional[_Union[RestorePoint, _Mapping]] = ..., problems: _Optional[_Iterable[str]] = ..., restores: _Optional[_Iterable[_Union[RestoreStatus, _Mapping]]] = ..., last_verified: _Optional[_Union[RestorePoint, _Mapping]] = ..., held_points: _Optional[_Iterable[int]] = ..., warnings: _Optional[_Iterable[str]] = ..., failed_attempts: _Optional[int] = ..., retirement: _Optional[_Union[Retirement, _Mapping]] = ...) -> None: ...
 
 class ListRestorePointsRequest(_message.Message):
     __slots__ = ("topic", "at", "page_size", "page_token")
@@ -110,6 +112,34 @@ class AdoptArchiveRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class AdoptArchiveResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class Retirement(_message.Message):
+    __slots__ = ("last_point", "successor_cluster_id")
+    LAST_POINT_FIELD_NUMBER: _ClassVar[int]
+    SUCCESSOR_CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    last_point: int
+    successor_cluster_id: str
+    def __init__(self, last_point: _Optional[int] = ..., successor_cluster_id: _Optional[str] = ...) -> None: ...
+
+class RetireClusterRequest(_message.Message):
+    __slots__ = ("grace",)
+    GRACE_FIELD_NUMBER: _ClassVar[int]
+    grace: _duration_pb2.Duration
+    def __init__(self, grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+
+class RetireClusterResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ResumeClusterRequest(_message.Message):
+    __slots__ = ("force",)
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    force: bool
+    def __init__(self, force: bool = ...) -> None: ...
+
+class ResumeClusterResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 

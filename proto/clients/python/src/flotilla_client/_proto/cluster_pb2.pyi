@@ -84,18 +84,20 @@ class Health(_message.Message):
     STATUS_DEGRADED: Health.Status
     STATUS_UNHEALTHY: Health.Status
     class Check(_message.Message):
-        __slots__ = ("name", "status", "detail", "partitions", "nodes")
+        __slots__ = ("name", "status", "detail", "partitions", "nodes", "of_applications")
         NAME_FIELD_NUMBER: _ClassVar[int]
         STATUS_FIELD_NUMBER: _ClassVar[int]
         DETAIL_FIELD_NUMBER: _ClassVar[int]
         PARTITIONS_FIELD_NUMBER: _ClassVar[int]
         NODES_FIELD_NUMBER: _ClassVar[int]
+        OF_APPLICATIONS_FIELD_NUMBER: _ClassVar[int]
         name: str
         status: Health.Status
         detail: str
         partitions: _containers.RepeatedCompositeFieldContainer[_records_pb2.TopicPartition]
         nodes: _containers.RepeatedScalarFieldContainer[int]
-        def __init__(self, name: _Optional[str] = ..., status: _Optional[_Union[Health.Status, str]] = ..., detail: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., nodes: _Optional[_Iterable[int]] = ...) -> None: ...
+        of_applications: bool
+        def __init__(self, name: _Optional[str] = ..., status: _Optional[_Union[Health.Status, str]] = ..., detail: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., nodes: _Optional[_Iterable[int]] = ..., of_applications: bool = ...) -> None: ...
     STATUS_FIELD_NUMBER: _ClassVar[int]
     CHECKS_FIELD_NUMBER: _ClassVar[int]
     status: Health.Status

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/archive.proto.
  */
 export const file_flotilla_v1_archive: GenFile = /*@__PURE__*/
-  fileDesc("ChlmbG90aWxsYS92MS9hcmNoaXZlLnByb3RvEgtmbG90aWxsYS52MSLqAQoMUmVzdG9yZVBvaW50Eg4KBm51bWJlchgBIAEoAxIoCgR0aW1lGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBITCgt0b3BpY19jb3VudBgDIAEoBRIXCg9wYXJ0aXRpb25fY291bnQYBCABKAUSFgoOcGFydGlhbF9zaGFyZHMYBSABKAUSEAoIcHJvYmxlbXMYBiADKAkSEAoIdG9waWNfaWQYByABKAkSHwoSdG9waWNfb2Zmc2V0X2NvdW50GAggASgDSACIAQFCFQoTX3RvcGljX29mZnNldF9jb3VudCLHAQoNUmVzdG9yZVN0YXR1cxINCgV0b3BpYxgBIAEoCRIZChFzb3VyY2VfY2x1c3Rlcl9pZBgCIAEoCRINCgVwb2ludBgDIAEoAxIoCgR0aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIXCg9wYXJ0aXRpb25fY291bnQYBSABKAUSGwoTcmVhZGFibGVfcGFydGl0aW9ucxgGIAEoBRIdChVyZXBsaWNhdGVkX3BhcnRpdGlvbnMYByABKAUiGQoXR2V0QXJjaGl2ZVN0YXR1c1JlcXVlc3QiigMKDUFyY2hpdmVTdGF0dXMSCwoDdXJsGAEgASgJEisKCGludGVydmFsGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiwKCXJldGVudGlvbhgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhItCgpsYXN0X3BvaW50GAQgASgLMhkuZmxvdGlsbGEudjEuUmVzdG9yZVBvaW50EjAKDWxhc3RfY29tcGxldGUYBSABKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSEAoIcHJvYmxlbXMYBiADKAkSLAoIcmVzdG9yZXMYByADKAsyGi5mbG90aWxsYS52MS5SZXN0b3JlU3RhdHVzEjAKDWxhc3RfdmVyaWZpZWQYCCABKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSEwoLaGVsZF9wb2ludHMYCSADKAMSEAoId2FybmluZ3MYCiADKAkSFwoPZmFpbGVkX2F0dGVtcHRzGAsgASgFIngKGExpc3RSZXN0b3JlUG9pbnRzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRImCgJhdBgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkiXwoZTGlzdFJlc3RvcmVQb2ludHNSZXNwb25zZRIpCgZwb2ludHMYASADKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIhUKE0ZsdXNoQXJjaGl2ZVJlcXVlc3QiJQoURmx1c2hBcmNoaXZlUmVzcG9uc2USDQoFcG9pbnQYASABKAMiFQoTQWRvcHRBcmNoaXZlUmVxdWVzdCIWChRBZG9wdEFyY2hpdmVSZXNwb25zZSIrChpSZWxlYXNlUmVzdG9yZVBvaW50UmVxdWVzdBINCgVwb2ludBgBIAEoAyIdChtSZWxlYXNlUmVzdG9yZVBvaW50UmVzcG9uc2UiRwoUVmVyaWZ5QXJjaGl2ZVJlcXVlc3QSDQoFcG9pbnQYASABKAMSDAoEZnVsbBgCIAEoCBISCgpwYWdlX3Rva2VuGAMgASgJIsgBChVWZXJpZnlBcmNoaXZlUmVzcG9uc2USKAoFcG9pbnQYASABKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSFgoOY2hlY2tlZF9zaGFyZHMYAiABKAUSEwoLc2hhcmRfY291bnQYAyABKAUSFgoOY2hlY2tlZF9jaHVua3MYBCABKAMSFQoNY2hlY2tlZF9ieXRlcxgFIAEoAxIQCghwcm9ibGVtcxgGIAMoCRIXCg9uZXh0X3BhZ2VfdG9rZW4YByABKAkipQEKE1Jlc3RvcmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIbmV3X25hbWUYAiABKAkSJgoCYXQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHdpdGhfb2Zmc2V0cxgEIAEoCBIYChBhY2NlcHRfZGF0YV9sb3NzGAUgASgIEhUKDXZhbGlkYXRlX29ubHkYBiABKAgiuwEKFFJlc3RvcmVUb3BpY1Jlc3BvbnNlEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEigKBXBvaW50GAMgASgLMhkuZmxvdGlsbGEudjEuUmVzdG9yZVBvaW50EhcKD3BhcnRpdGlvbl9jb3VudBgEIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBSABKAUSEQoJZ3JvdXBfaWRzGAYgAygJEhAKCHdhcm5pbmdzGAcgAygJIksKFEZpbmlzaFJlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWZvcmNlGAIgASgIEhUKDXZhbGlkYXRlX29ubHkYAyABKAgi+wEKFUZpbmlzaFJlc3RvcmVSZXNwb25zZRIrCgdyZXN0b3JlGAEgASgLMhouZmxvdGlsbGEudjEuUmVzdG9yZVN0YXR1cxIQCghmaW5pc2hlZBgCIAEoCBJCCghleHBpcmluZxgDIAMoCzIwLmZsb3RpbGxhLnYxLkZpbmlzaFJlc3RvcmVSZXNwb25zZS5FeHBpcmluZ1RvcGljGl8KDUV4cGlyaW5nVG9waWMSDQoFdG9waWMYASABKAkSKgoGYmVmb3JlGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBITCgthbGxfcmVjb3JkcxgDIAEoCEIpCgtmbG90aWxsYS52MVoMLi9mbG90aWxsYXBiqgILRmxvdGlsbGEuVjFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
+  fileDesc("ChlmbG90aWxsYS92MS9hcmNoaXZlLnByb3RvEgtmbG90aWxsYS52MSLqAQoMUmVzdG9yZVBvaW50Eg4KBm51bWJlchgBIAEoAxIoCgR0aW1lGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBITCgt0b3BpY19jb3VudBgDIAEoBRIXCg9wYXJ0aXRpb25fY291bnQYBCABKAUSFgoOcGFydGlhbF9zaGFyZHMYBSABKAUSEAoIcHJvYmxlbXMYBiADKAkSEAoIdG9waWNfaWQYByABKAkSHwoSdG9waWNfb2Zmc2V0X2NvdW50GAggASgDSACIAQFCFQoTX3RvcGljX29mZnNldF9jb3VudCLHAQoNUmVzdG9yZVN0YXR1cxINCgV0b3BpYxgBIAEoCRIZChFzb3VyY2VfY2x1c3Rlcl9pZBgCIAEoCRINCgVwb2ludBgDIAEoAxIoCgR0aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIXCg9wYXJ0aXRpb25fY291bnQYBSABKAUSGwoTcmVhZGFibGVfcGFydGl0aW9ucxgGIAEoBRIdChVyZXBsaWNhdGVkX3BhcnRpdGlvbnMYByABKAUiGQoXR2V0QXJjaGl2ZVN0YXR1c1JlcXVlc3QitwMKDUFyY2hpdmVTdGF0dXMSCwoDdXJsGAEgASgJEisKCGludGVydmFsGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiwKCXJldGVudGlvbhgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhItCgpsYXN0X3BvaW50GAQgASgLMhkuZmxvdGlsbGEudjEuUmVzdG9yZVBvaW50EjAKDWxhc3RfY29tcGxldGUYBSABKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSEAoIcHJvYmxlbXMYBiADKAkSLAoIcmVzdG9yZXMYByADKAsyGi5mbG90aWxsYS52MS5SZXN0b3JlU3RhdHVzEjAKDWxhc3RfdmVyaWZpZWQYCCABKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSEwoLaGVsZF9wb2ludHMYCSADKAMSEAoId2FybmluZ3MYCiADKAkSFwoPZmFpbGVkX2F0dGVtcHRzGAsgASgFEisKCnJldGlyZW1lbnQYDCABKAsyFy5mbG90aWxsYS52MS5SZXRpcmVtZW50IngKGExpc3RSZXN0b3JlUG9pbnRzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRImCgJhdBgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkiXwoZTGlzdFJlc3RvcmVQb2ludHNSZXNwb25zZRIpCgZwb2ludHMYASADKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIhUKE0ZsdXNoQXJjaGl2ZVJlcXVlc3QiJQoURmx1c2hBcmNoaXZlUmVzcG9uc2USDQoFcG9pbnQYASABKAMiFQoTQWRvcHRBcmNoaXZlUmVxdWVzdCIWChRBZG9wdEFyY2hpdmVSZXNwb25zZSI+CgpSZXRpcmVtZW50EhIKCmxhc3RfcG9pbnQYASABKAMSHAoUc3VjY2Vzc29yX2NsdXN0ZXJfaWQYAiABKAkiQAoUUmV0aXJlQ2x1c3RlclJlcXVlc3QSKAoFZ3JhY2UYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iFwoVUmV0aXJlQ2x1c3RlclJlc3BvbnNlIiUKFFJlc3VtZUNsdXN0ZXJSZXF1ZXN0Eg0KBWZvcmNlGAEgASgIIhcKFVJlc3VtZUNsdXN0ZXJSZXNwb25zZSIrChpSZWxlYXNlUmVzdG9yZVBvaW50UmVxdWVzdBINCgVwb2ludBgBIAEoAyIdChtSZWxlYXNlUmVzdG9yZVBvaW50UmVzcG9uc2UiRwoUVmVyaWZ5QXJjaGl2ZVJlcXVlc3QSDQoFcG9pbnQYASABKAMSDAoEZnVsbBgCIAEoCBISCgpwYWdlX3Rva2VuGAMgASgJIsgBChVWZXJpZnlBcmNoaXZlUmVzcG9uc2USKAoFcG9pbnQYASABKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSFgoOY2hlY2tlZF9zaGFyZHMYAiABKAUSEwoLc2hhcmRfY291bnQYAyABKAUSFgoOY2hlY2tlZF9jaHVua3MYBCABKAMSFQoNY2hlY2tlZF9ieXRlcxgFIAEoAxIQCghwcm9ibGVtcxgGIAMoCRIXCg9uZXh0X3BhZ2VfdG9rZW4YByABKAkipQEKE1Jlc3RvcmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIbmV3X25hbWUYAiABKAkSJgoCYXQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHdpdGhfb2Zmc2V0cxgEIAEoCBIYChBhY2NlcHRfZGF0YV9sb3NzGAUgASgIEhUKDXZhbGlkYXRlX29ubHkYBiABKAgiuwEKFFJlc3RvcmVUb3BpY1Jlc3BvbnNlEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEigKBXBvaW50GAMgASgLMhkuZmxvdGlsbGEudjEuUmVzdG9yZVBvaW50EhcKD3BhcnRpdGlvbl9jb3VudBgEIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBSABKAUSEQoJZ3JvdXBfaWRzGAYgAygJEhAKCHdhcm5pbmdzGAcgAygJIksKFEZpbmlzaFJlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWZvcmNlGAIgASgIEhUKDXZhbGlkYXRlX29ubHkYAyABKAgi+wEKFUZpbmlzaFJlc3RvcmVSZXNwb25zZRIrCgdyZXN0b3JlGAEgASgLMhouZmxvdGlsbGEudjEuUmVzdG9yZVN0YXR1cxIQCghmaW5pc2hlZBgCIAEoCBJCCghleHBpcmluZxgDIAMoCzIwLmZsb3RpbGxhLnYxLkZpbmlzaFJlc3RvcmVSZXNwb25zZS5FeHBpcmluZ1RvcGljGl8KDUV4cGlyaW5nVG9waWMSDQoFdG9waWMYASABKAkSKgoGYmVmb3JlGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBITCgthbGxfcmVjb3JkcxgDIAEoCEIpCgtmbG90aWxsYS52MVoMLi9mbG90aWxsYXBiqgILRmxvdGlsbGEuVjFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
 
 /**
  * A state that the cluster had, and to which it or one of its topics can be restored.
@@ -233,6 +233,13 @@ export type ArchiveStatus = Message<"flotilla.v1.ArchiveStatus"> & {
    * @generated from field: int32 failed_attempts = 11;
    */
   failedAttempts: number;
+
+  /**
+   * Set if the cluster is retired.
+   *
+   * @generated from field: flotilla.v1.Retirement retirement = 12;
+   */
+  retirement?: Retirement | undefined;
 };
 
 /**
@@ -363,6 +370,98 @@ export const AdoptArchiveResponseSchema: GenMessage<AdoptArchiveResponse> = /*@_
   messageDesc(file_flotilla_v1_archive, 9);
 
 /**
+ * A retired cluster is read-only. Changes fail with INVALID_ARGUMENT and the metadata `read_only`.
+ *
+ * @generated from message flotilla.v1.Retirement
+ */
+export type Retirement = Message<"flotilla.v1.Retirement"> & {
+  /**
+   * The restore point that has everything that the cluster has acknowledged. 0 until it is complete.
+   *
+   * @generated from field: int64 last_point = 1;
+   */
+  lastPoint: bigint;
+
+  /**
+   * The cluster that has taken over, if any.
+   *
+   * @generated from field: string successor_cluster_id = 2;
+   */
+  successorClusterId: string;
+};
+
+/**
+ * Describes the message flotilla.v1.Retirement.
+ * Use `create(RetirementSchema)` to create a new message.
+ */
+export const RetirementSchema: GenMessage<Retirement> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_archive, 10);
+
+/**
+ * @generated from message flotilla.v1.RetireClusterRequest
+ */
+export type RetireClusterRequest = Message<"flotilla.v1.RetireClusterRequest"> & {
+  /**
+   * For this long, running jobs, offset commits and transactions can still complete. At most one hour.
+   *
+   * @generated from field: google.protobuf.Duration grace = 1;
+   */
+  grace?: Duration | undefined;
+};
+
+/**
+ * Describes the message flotilla.v1.RetireClusterRequest.
+ * Use `create(RetireClusterRequestSchema)` to create a new message.
+ */
+export const RetireClusterRequestSchema: GenMessage<RetireClusterRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_archive, 11);
+
+/**
+ * @generated from message flotilla.v1.RetireClusterResponse
+ */
+export type RetireClusterResponse = Message<"flotilla.v1.RetireClusterResponse"> & {
+};
+
+/**
+ * Describes the message flotilla.v1.RetireClusterResponse.
+ * Use `create(RetireClusterResponseSchema)` to create a new message.
+ */
+export const RetireClusterResponseSchema: GenMessage<RetireClusterResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_archive, 12);
+
+/**
+ * @generated from message flotilla.v1.ResumeClusterRequest
+ */
+export type ResumeClusterRequest = Message<"flotilla.v1.ResumeClusterRequest"> & {
+  /**
+   * Resume even if another cluster has taken over. Both are then writable.
+   *
+   * @generated from field: bool force = 1;
+   */
+  force: boolean;
+};
+
+/**
+ * Describes the message flotilla.v1.ResumeClusterRequest.
+ * Use `create(ResumeClusterRequestSchema)` to create a new message.
+ */
+export const ResumeClusterRequestSchema: GenMessage<ResumeClusterRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_archive, 13);
+
+/**
+ * @generated from message flotilla.v1.ResumeClusterResponse
+ */
+export type ResumeClusterResponse = Message<"flotilla.v1.ResumeClusterResponse"> & {
+};
+
+/**
+ * Describes the message flotilla.v1.ResumeClusterResponse.
+ * Use `create(ResumeClusterResponseSchema)` to create a new message.
+ */
+export const ResumeClusterResponseSchema: GenMessage<ResumeClusterResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_archive, 14);
+
+/**
  * @generated from message flotilla.v1.ReleaseRestorePointRequest
  */
 export type ReleaseRestorePointRequest = Message<"flotilla.v1.ReleaseRestorePointRequest"> & {
@@ -379,7 +478,7 @@ export type ReleaseRestorePointRequest = Message<"flotilla.v1.ReleaseRestorePoin
  * Use `create(ReleaseRestorePointRequestSchema)` to create a new message.
  */
 export const ReleaseRestorePointRequestSchema: GenMessage<ReleaseRestorePointRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 10);
+  messageDesc(file_flotilla_v1_archive, 15);
 
 /**
  * @generated from message flotilla.v1.ReleaseRestorePointResponse
@@ -392,7 +491,7 @@ export type ReleaseRestorePointResponse = Message<"flotilla.v1.ReleaseRestorePoi
  * Use `create(ReleaseRestorePointResponseSchema)` to create a new message.
  */
 export const ReleaseRestorePointResponseSchema: GenMessage<ReleaseRestorePointResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 11);
+  messageDesc(file_flotilla_v1_archive, 16);
 
 /**
  * @generated from message flotilla.v1.VerifyArchiveRequest
@@ -423,7 +522,7 @@ export type VerifyArchiveRequest = Message<"flotilla.v1.VerifyArchiveRequest"> &
  * Use `create(VerifyArchiveRequestSchema)` to create a new message.
  */
 export const VerifyArchiveRequestSchema: GenMessage<VerifyArchiveRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 12);
+  messageDesc(file_flotilla_v1_archive, 17);
 
 /**
  * @generated from message flotilla.v1.VerifyArchiveResponse
@@ -476,7 +575,7 @@ export type VerifyArchiveResponse = Message<"flotilla.v1.VerifyArchiveResponse">
  * Use `create(VerifyArchiveResponseSchema)` to create a new message.
  */
 export const VerifyArchiveResponseSchema: GenMessage<VerifyArchiveResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 13);
+  messageDesc(file_flotilla_v1_archive, 18);
 
 /**
  * @generated from message flotilla.v1.RestoreTopicRequest
@@ -529,7 +628,7 @@ export type RestoreTopicRequest = Message<"flotilla.v1.RestoreTopicRequest"> & {
  * Use `create(RestoreTopicRequestSchema)` to create a new message.
  */
 export const RestoreTopicRequestSchema: GenMessage<RestoreTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 14);
+  messageDesc(file_flotilla_v1_archive, 19);
 
 /**
  * @generated from message flotilla.v1.RestoreTopicResponse
@@ -584,7 +683,7 @@ export type RestoreTopicResponse = Message<"flotilla.v1.RestoreTopicResponse"> &
  * Use `create(RestoreTopicResponseSchema)` to create a new message.
  */
 export const RestoreTopicResponseSchema: GenMessage<RestoreTopicResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 15);
+  messageDesc(file_flotilla_v1_archive, 20);
 
 /**
  * @generated from message flotilla.v1.FinishRestoreRequest
@@ -615,7 +714,7 @@ export type FinishRestoreRequest = Message<"flotilla.v1.FinishRestoreRequest"> &
  * Use `create(FinishRestoreRequestSchema)` to create a new message.
  */
 export const FinishRestoreRequestSchema: GenMessage<FinishRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 16);
+  messageDesc(file_flotilla_v1_archive, 21);
 
 /**
  * @generated from message flotilla.v1.FinishRestoreResponse
@@ -648,7 +747,7 @@ export type FinishRestoreResponse = Message<"flotilla.v1.FinishRestoreResponse">
  * Use `create(FinishRestoreResponseSchema)` to create a new message.
  */
 export const FinishRestoreResponseSchema: GenMessage<FinishRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 17);
+  messageDesc(file_flotilla_v1_archive, 22);
 
 /**
  * @generated from message flotilla.v1.FinishRestoreResponse.ExpiringTopic
@@ -679,5 +778,5 @@ export type FinishRestoreResponse_ExpiringTopic = Message<"flotilla.v1.FinishRes
  * Use `create(FinishRestoreResponse_ExpiringTopicSchema)` to create a new message.
  */
 export const FinishRestoreResponse_ExpiringTopicSchema: GenMessage<FinishRestoreResponse_ExpiringTopic> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 17, 0);
+  messageDesc(file_flotilla_v1_archive, 22, 0);
 

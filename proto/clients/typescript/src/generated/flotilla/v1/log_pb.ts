@@ -424,7 +424,7 @@ export type FetchedPartition = Message<"flotilla.v1.FetchedPartition"> & {
 
   /**
    * Set if a forced recovery after last_fetched_epoch has lost the records from this offset up to
-   * fetch_offset. Their offsets are reused for other records. The response has no batches, and
+   * fetch_offset. Below feature level 17, they are reused. The response has no batches, and
    * next_offset equals this offset. It is returned at once, and takes precedence over
    * OFFSET_OUT_OF_RANGE. If the offset has been deleted, this is the log start offset instead.
    *
