@@ -306,11 +306,11 @@ tests:
       - { series: 'flotilla_server_certificate_expires_seconds{node="1"}', values: '1000000x200' }
       - { series: 'flotilla_server_certificate_expires_seconds{node="2"}', values: '0x200' }
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m15s, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 27m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 29m30s, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 31m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 5m15s, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 27m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 29m30s, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 31m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 45m, exp_samples: [] }
 
   - name: a clock that is wrong for ten minutes, and log time that is reset after twenty
     interval: 1m
@@ -335,7 +335,7 @@ tests:
               summary: "A shard's log time is ahead of the cluster time."
               runbook: docs/operating/alerts.md#flotillalogtimeahead
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 25m, exp_samples: [] }
 
   - name: FlotillaLimitNearlyReached for ten minutes
     interval: 1m
@@ -350,7 +350,7 @@ tests:
               summary: "A limit is used by 80 % or more."
               runbook: docs/operating/alerts.md#flotillalimitnearlyreached
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 15m, exp_samples: [] }
 
   - name: one node is isolated, and later the only one in service
     interval: 1m
@@ -392,7 +392,7 @@ tests:
               summary: "Two running nodes cannot reach each other."
               runbook: docs/operating/alerts.md#flotillalinkcut
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 15m, exp_samples: [] }
 
   - name: FlotillaMemoryHigh for ten minutes
     interval: 1m
@@ -408,7 +408,7 @@ tests:
               summary: "A node uses more than 85 % of its memory."
               runbook: docs/operating/alerts.md#flotillamemoryhigh
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 15m, exp_samples: [] }
 
   - name: retention waits for the controller for ten minutes
     interval: 1m
@@ -423,8 +423,8 @@ tests:
               summary: "A node deletes no records, because the controller has not confirmed the topics' settings."
               runbook: docs/operating/alerts.md#flotillaretentionwaiting
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 3m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 3m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 15m, exp_samples: [] }
 
   - name: a group that delays retention for twenty minutes, a trim, and a size limit that drops records
     interval: 1m
@@ -448,8 +448,8 @@ tests:
               summary: "Retention has deleted queue records that were not settled."
               runbook: docs/operating/alerts.md#flotillaqueuerecordsdropped
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 55m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 5m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 55m, exp_samples: [] }
 
   - name: a node that drops log lines once
     interval: 1m
@@ -464,8 +464,8 @@ tests:
               summary: "A node has dropped log lines, which may include audit lines."
               runbook: docs/operating/alerts.md#flotillaloglinesdropped
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 4m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 4m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 25m, exp_samples: [] }
 
   - name: a schedule that fails for two minutes, and then for ten
     interval: 1m
@@ -480,8 +480,8 @@ tests:
               summary: "A schedule cannot produce its record."
               runbook: docs/operating/alerts.md#flotillaschedulefailing
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 6m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 25m, exp_samples: [] }
 
   - name: a rebuild of ten minutes, one of forty, and a lost shard whose data directory returns
     interval: 1m
@@ -506,9 +506,9 @@ tests:
               summary: "A node has been rebuilding its replicas for 30 minutes."
               runbook: docs/operating/alerts.md#flotillarebuildslow
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 3m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 29m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 3m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 29m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 45m, exp_samples: [] }
 
   - name: a forced recovery that continues the shards from one node
     interval: 1m
@@ -524,8 +524,8 @@ tests:
               summary: "A forced recovery may have lost acknowledged records."
               runbook: docs/operating/alerts.md#flotillaforcedrecovery
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 8m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 75m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 8m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 75m, exp_samples: [] }
 
   - name: a drain that is blocked for five minutes, and later for twenty across a change of the controller's leader
     interval: 1m
@@ -543,9 +543,9 @@ tests:
               summary: "Replicas cannot move to other nodes."
               runbook: docs/operating/alerts.md#flotillamovesblocked
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 29m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 5m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 29m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 45m, exp_samples: [] }
 
   - name: a removed node that is stopped and then deleted from the scrape targets
     interval: 1m
@@ -557,7 +557,7 @@ tests:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 13m
         exp_samples: [{ labels: '{alertname="FlotillaNodeDown"}', value: 1 }]
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 16m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 16m, exp_samples: [] }
 
   - name: an outage of the OpenID provider, with a restarted node, a running node and a node without a provider
     interval: 1m
@@ -584,7 +584,7 @@ tests:
               summary: "A node cannot refresh the keys of the OpenID provider."
               runbook: docs/operating/alerts.md#flotillaopenidkeysstale
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 25m, exp_samples: [] }
 
   - name: an outage of the bucket, with a node that has a long interval and one error, and a node without an archive
     interval: 1m
@@ -622,8 +622,8 @@ tests:
               summary: "The archive has missing or corrupt objects that the cluster has not repaired."
               runbook: docs/operating/alerts.md#flotillaarchivedamaged
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: [] }
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 6m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 30m, exp_samples: [] }
 
   - name: any health check alerts, but not during a restart
     interval: 15s

@@ -32,6 +32,7 @@ mod registration;
 pub(crate) mod reserve;
 mod routing;
 mod silence;
+mod skipped;
 mod spans;
 mod successors;
 mod transfers;
@@ -43,6 +44,7 @@ pub use paging::AccessPage;
 pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub use registration::Registration;
 pub(crate) use silence::Silences;
+pub(crate) use skipped::skipped_offsets;
 pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues, passes_jobs};
 pub(crate) use watermarks::Watermarks;
 

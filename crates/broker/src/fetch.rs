@@ -47,7 +47,6 @@ pub(crate) use ahead::Ahead;
 pub(crate) use deliveries::{Deliveries, Noted};
 pub(crate) use error::first_lost_offset;
 pub(crate) use raft_log::index_row_from;
-pub(crate) use skipped::skipped_offsets;
 
 use crate::access::quotas::Used;
 use crate::context::Context;

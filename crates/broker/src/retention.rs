@@ -319,10 +319,9 @@ async fn start_by_time(
         return Ok(expired.end);
     }
     match reader.offset_at(shard.id(), since).await {
-        Ok(found) => {
-            Ok(found
-                .map_or(expired.end, |(offset, _)| fetch::skipped_offsets(shard, offset).normalize(offset)))
-        }
+        Ok(found) => Ok(found.map_or(expired.end, |(offset, _)| {
+            crate::core::skipped_offsets(shard, offset).normalize(offset)
+        })),
         // An unreadable chunk must not stop retention.
         Err(error) if standing.log_start < standing.entries_start => {
             tracing::debug!(shard = %shard.id(), %error, "retention deletes only whole chunks in this round");

@@ -391,7 +391,7 @@ fn refused(why: &str, code: u8) -> u8 {
 fn report(message: &str) {
     const MAX_BYTES: usize = 4096;
     let message = flotilla_types::text::abbreviate(message, MAX_BYTES);
-    let priority = systemd::priority_prefix(tracing::Level::ERROR);
+    let priority = output::priority_prefix(tracing::Level::ERROR);
     output::diagnostic(&format!("{priority}flotilla-server: {}", escape(&message, usize::MAX)));
 }
 

@@ -92,7 +92,7 @@ impl Api {
         let (broker, phases, context) = (Arc::clone(&self.broker), self.phases.clone(), context.clone());
         let end = async move {
             tokio::select! {
-                () = phases.reached(phase) => STOPPING,
+                () = phases.reached(phase) => status::STOPPING,
                 () = broker.token_ended(&context) => TOKEN_ENDED,
             }
         };
@@ -153,7 +153,6 @@ fn count<N: Copy + std::fmt::Display, U: TryFrom<N>>(field: &'static str, number
     U::try_from(number).map_err(|_| Invalid::new(field, format!("is {number}, expected at least 0")))
 }
 
-const STOPPING: &str = "node is stopping";
 const TOKEN_ENDED: &str = "the stream's token or certificate is no longer valid";
 
 /// Tells load balancers whether to send calls here. Under the empty name and each service's.

@@ -2,10 +2,11 @@
 
 mod buffer;
 
-use crate::systemd::priority_prefix;
 use buffer::Buffer;
 use prometheus_client::metrics::counter::Counter;
 use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
 use std::sync::{LazyLock, Once, OnceLock};
 use std::thread::Builder;
 use std::time::Duration;
@@ -42,6 +43,21 @@ impl Write for LogWriter {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+/// The start of a line on stderr. The journal removes it, and it is empty for any other destination.
+pub(crate) fn priority_prefix(level: Level) -> &'static str {
+    static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
+        let file = io::stderr().as_fd().try_clone_to_owned().map(std::fs::File::from);
+        let stream =
+            file.and_then(|file| file.metadata()).map(|found| format!("{}:{}", found.dev(), found.ino()));
+        stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM") == Ok(stream))
+    });
+    match level {
+        Level::ERROR if *IS_JOURNAL => "<3>",
+        Level::WARN if *IS_JOURNAL => "<4>",
+        _ => "",
     }
 }
 

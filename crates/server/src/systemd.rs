@@ -1,12 +1,8 @@
-//! What a node tells systemd: that it has started, and the priority of each line in the journal.
+//! Tells systemd that the node has started.
 
-use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixDatagram;
-use std::sync::LazyLock;
 use std::time::Duration;
-use tracing::Level;
 
 /// A node that has not failed by then waits for its peers or replays its log. `systemctl start` must not wait for that,
 /// because the next node may be started only after it returns.
@@ -39,20 +35,5 @@ pub(crate) async fn starting<T, E>(start: impl Future<Output = Result<T, E>>) ->
     match early {
         Ok(result) => result,
         Err(_) => start.await,
-    }
-}
-
-/// The start of a line on stderr. The journal removes it, and it is empty for any other destination.
-pub(crate) fn priority_prefix(level: Level) -> &'static str {
-    static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
-        let file = std::io::stderr().as_fd().try_clone_to_owned().map(std::fs::File::from);
-        let stream =
-            file.and_then(|file| file.metadata()).map(|found| format!("{}:{}", found.dev(), found.ino()));
-        stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM") == Ok(stream))
-    });
-    match level {
-        Level::ERROR if *IS_JOURNAL => "<3>",
-        Level::WARN if *IS_JOURNAL => "<4>",
-        _ => "",
     }
 }

@@ -100,7 +100,9 @@ impl Archiver {
         let round = self.round.lock().take_if(|round| round.token == token);
         let round = round.ok_or_else(|| Error::Failed("a later round has started".to_owned()))?;
         let ends = round.positions.iter().filter_map(|position| Some((position.shard, position.offsets?.1)));
-        self.core.record_cut(point, ends.collect());
+        self.core.record_cut(point, ends.collect(), |controller| {
+            Some(super::state::progress(controller).last_complete?.number)
+        });
         // The chunks of a shard without a previous backup may have gone to another bucket.
         self.uploaded.lock().retain(|shard, _| shards.get(shard).is_some_and(Option::is_some));
         let (objects, started) = (self.confirmed_objects().await?, self.core.clock.monotonic());

@@ -1,8 +1,8 @@
 //! How far the archive has the records of this node's partitions, so that none is deleted before a restore point has it.
 
 use super::Core;
-use crate::archive::state;
 use crate::routes::TopicRoute;
+use flotilla_machine::controller::Controller;
 use flotilla_types::{Offset, ShardId};
 use std::collections::BTreeMap;
 
@@ -10,18 +10,20 @@ use std::collections::BTreeMap;
 const SOFT_LIMITS_FREE: u64 = 2;
 
 type Ends = BTreeMap<ShardId, Offset>;
+/// Reads the number of the last complete point.
+type LastComplete = fn(&Controller) -> Option<u64>;
 
 /// The ends of this node's replicas when points were taken. A new process knows none until the next point.
 #[derive(Debug, Default)]
 pub(crate) struct ArchivedEnds {
     complete: Ends,
     /// With the number of its point, which may not be complete yet.
-    latest: Option<(u64, Ends)>,
+    latest: Option<(u64, Ends, LastComplete)>,
 }
 
 impl Core {
-    pub(crate) fn record_cut(&self, point: u64, ends: Ends) {
-        self.archived_ends().latest = Some((point, ends));
+    pub(crate) fn record_cut(&self, point: u64, ends: Ends, last_complete: LastComplete) {
+        self.archived_ends().latest = Some((point, ends, last_complete));
     }
 
     /// The offset below which a complete restore point has a partition's records. `None` if the topic is not archived.
@@ -37,12 +39,10 @@ impl Core {
     }
 
     fn archived_ends(&self) -> parking_lot::MutexGuard<'_, ArchivedEnds> {
-        let waits_for = self.notices.archived_ends.lock().latest.as_ref().map(|(point, _)| *point);
-        let complete = waits_for.and_then(|_| self.read_controller(state::progress).ok()?.last_complete);
+        let read = self.notices.archived_ends.lock().latest.as_ref().map(|(.., read)| *read);
+        let complete = read.and_then(|read| self.read_controller(read).ok()?);
         let mut ends = self.notices.archived_ends.lock();
-        if let Some((_, latest)) =
-            ends.latest.take_if(|(point, _)| complete.is_some_and(|of| of.number >= *point))
-        {
+        if let Some((_, latest, _)) = ends.latest.take_if(|(point, ..)| complete >= Some(*point)) {
             ends.complete = latest;
         }
         ends

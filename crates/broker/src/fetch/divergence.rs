@@ -20,7 +20,7 @@ impl Reader {
             return Ok(None);
         }
         let FetchedPartition { log_start, high_watermark, next_offset, .. } = *response;
-        let skipped = super::skipped_offsets(shard, log_start);
+        let skipped = crate::core::skipped_offsets(shard, log_start);
         let (mut low, mut high) = (log_start, next_offset.min(high_watermark));
         let mut found = (next_offset > high_watermark).then_some(high_watermark);
         // The first probe is the last consumed batch, which ends the search if the position is valid.

@@ -67,7 +67,7 @@ impl Reader {
         // The progress may lag, but it keeps reads from the tail cache off the lock of the partition's state.
         let mut sealed_below =
             if from < shard.progress().entries_start { sealed_end(shard) } else { Offset(0) };
-        let skipped = super::skipped_offsets(shard, from);
+        let skipped = crate::core::skipped_offsets(shard, from);
         while page.end < bound {
             let (next, one_fits) = (page.end, request.one_fits && page.batches.is_empty());
             // The log does not declare its skipped offsets, so each read of it ends before them.

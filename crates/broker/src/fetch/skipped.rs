@@ -1,18 +1,9 @@
 //! The offsets that a partition has skipped after a restore or a forced recovery.
 
 use super::Error;
+use crate::core::skipped_offsets;
 use flotilla_raft::Shard;
 use flotilla_types::Offset;
-use flotilla_types::skipped::SkippedOffsets;
-
-/// The skipped ranges, or none if they all end below `position`. That keeps most reads off the lock of the state.
-pub(crate) fn skipped_offsets(shard: &Shard, position: Offset) -> SkippedOffsets {
-    let end = shard.progress().skipped_end;
-    if end == Offset(0) || end < position {
-        return SkippedOffsets::default();
-    }
-    shard.read(|state| state.partition().map(|partition| partition.skipped().clone())).unwrap_or_default()
-}
 
 /// The error for a position that only a reader of lost records can have.
 pub(super) fn lost_position(shard: &Shard, position: Offset) -> Option<Error> {

@@ -88,7 +88,7 @@ impl GroupCoordinator {
                 last_stable: progress.last_stable.get(),
                 time: None,
                 offset: None,
-                skipped: crate::fetch::skipped_offsets(shard, progress.log_start),
+                skipped: crate::core::skipped_offsets(shard, progress.log_start),
             };
             match want {
                 Want::Ends => {}

@@ -150,7 +150,7 @@ impl Monitor {
                 depths.into_iter().map(|(group, depth)| (group, (depth.total(), depth.oldest_age))).collect();
             let progress = shard.progress();
             let (log_start, last_stable) = (progress.log_start.get(), progress.last_stable.get());
-            let skipped = crate::fetch::skipped_offsets(&shard, progress.log_start);
+            let skipped = crate::core::skipped_offsets(&shard, progress.log_start);
             partitions.insert(
                 id,
                 PartitionReport { leader: self.info.id, log_start, last_stable, skipped, queues, statuses },

@@ -9,7 +9,10 @@ use bytes::Bytes;
 use flotilla_types::position::is_in_seconds;
 use flotilla_types::record::kafka;
 use flotilla_types::trace::{Carried, LINKS_MAX, TraceContext, correlation_of_batch};
-use flotilla_types::{BatchHeader, Compression, Mutant, TimestampMs, compression, limits, planted, record};
+use flotilla_types::{
+    BatchHeader, Compression, Mutant, Offset, StoredBatch, Term, TimestampMs, compression, limits, planted,
+    record,
+};
 use flotilla_types::{Failure, Reason};
 use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
@@ -205,13 +208,21 @@ fn without_timestamps(header: &mut BatchHeader, plain: &[u8]) -> Result<Bytes, E
 /// The most memory that the decompressed body can take, without reading it.
 pub(super) fn expansion_bound(request: &Request) -> usize {
     const GZIP_MAX_RATIO: usize = 1032;
-    let (header, body) = (&request.header, &request.body);
-    let bound = match header.is_kafka().then(|| kafka::codec(body)) {
-        None if header.compression == Compression::None => 0,
-        None => compression::decompressed_bound(header.compression, body),
-        Some(_) if !kafka::is_compressed(body) => 0,
-        Some(Ok(kafka::Codec::Gzip)) => body.len().saturating_mul(GZIP_MAX_RATIO),
-        Some(_) => kafka::decompressed_bound(body).unwrap_or(usize::MAX),
+    let (header, body) = (request.header, request.body.clone());
+    let batch = StoredBatch {
+        base_offset: Offset(0),
+        last_offset_delta: None,
+        term: Term(0),
+        append_time: 0,
+        header,
+        body,
+    };
+    let bound = if !batch.is_compressed() {
+        0
+    } else if header.is_kafka() && kafka::codec(&batch.body) == Ok(kafka::Codec::Gzip) {
+        batch.body.len().saturating_mul(GZIP_MAX_RATIO)
+    } else {
+        batch.decompressed_bound()
     };
     bound.min(limits::BODY_MAX_BYTES)
 }

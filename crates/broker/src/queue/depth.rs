@@ -117,7 +117,7 @@ impl QueueManager {
         let progress = shard.progress();
         let (start, stable, end) = (progress.log_start, progress.last_stable, progress.high_watermark);
         let aborted = self.log.find_aborted(shard, (start, end), INDEX_READS_MAX).await.runs;
-        let skipped = crate::fetch::skipped_offsets(shard, start);
+        let skipped = crate::core::skipped_offsets(shard, start);
         let records = |first: Offset, limit: Offset| {
             let overlap = |(from, to): Run| skipped.count_between(from.max(first).get(), to.min(limit).get());
             overlap((first, limit)).saturating_sub(aborted.iter().copied().map(overlap).sum())

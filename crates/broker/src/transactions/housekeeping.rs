@@ -66,7 +66,7 @@ impl TransactionCoordinator {
         let led = serving.host.shards().into_iter().filter(|s| s.id().is_partition());
         let distance = led.filter(|shard| shard.leadership().can_serve()).map(|shard| {
             let now = shard.progress();
-            crate::fetch::skipped_offsets(&shard, now.last_stable)
+            crate::core::skipped_offsets(&shard, now.last_stable)
                 .count_between(now.last_stable.get(), now.high_watermark.get())
         });
         self.metrics.stable_offset_distance.set(distance.max().unwrap_or(0) as i64);

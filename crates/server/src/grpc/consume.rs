@@ -7,7 +7,8 @@
 mod subscription;
 
 use crate::grpc::requests::Messages;
-use crate::grpc::{Api, STOPPING, filter};
+use crate::grpc::status::STOPPING;
+use crate::grpc::{Api, filter};
 use crate::shutdown::Phase;
 use flotilla_broker::Context;
 use flotilla_broker::fetch::{self, FetchedPartition};

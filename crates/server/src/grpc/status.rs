@@ -7,6 +7,8 @@ use flotilla_types::{Failure, Reason, SchemaReason};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
+pub(super) const STOPPING: &str = "node is stopping";
+
 /// The code of each reason.
 pub const fn code(reason: Reason) -> Code {
     match reason {

@@ -311,7 +311,7 @@ impl Core {
             size_bytes,
             compaction: shard.read(|state| state.partition().and_then(Compacted::of)),
             remote_end: shard.read(|state| state.partition()?.remote_end()),
-            skipped: crate::fetch::skipped_offsets(shard, log_start),
+            skipped: crate::core::skipped_offsets(shard, log_start),
         })
     }
 

@@ -6,7 +6,7 @@ use crate::fetch::divergence::tests::{Fixture, KEPT, OLD_END, REUSES_OFFSETS};
 /// The survivor has neither the group nor the last records, so the group is created again.
 #[tokio::test(start_paused = true)]
 async fn the_delivery_id_of_a_lost_record_does_not_settle_a_new_one() {
-    for level in [REUSES_OFFSETS, types::FeatureLevel::V0_4] {
+    for level in [REUSES_OFFSETS, flotilla_types::FeatureLevel::V0_4] {
         let mut fixture = Fixture::start(level).await;
         let lost = take(fixture.leader().await, 100).await.pop().unwrap();
         assert_eq!(lost.offset, Offset(OLD_END - 1));

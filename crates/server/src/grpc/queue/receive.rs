@@ -7,7 +7,8 @@
 use super::wire;
 use crate::grpc::credit::Credit;
 use crate::grpc::requests::Messages;
-use crate::grpc::{Api, STOPPING, count};
+use crate::grpc::status::STOPPING;
+use crate::grpc::{Api, count};
 use crate::shutdown::Phase;
 use flotilla_broker::gateway::WorkerStream;
 use flotilla_broker::memory::requests::Reservation;

@@ -1,7 +1,7 @@
 //! Takes the messages of one request through the stages of their method.
 
 use super::{Method, SMALL_BYTES};
-use crate::grpc::status::from_failure;
+use crate::grpc::status::{STOPPING, from_failure};
 use crate::grpc::transport::reader::{Pauses, Prefix, Reader};
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
@@ -103,7 +103,7 @@ async fn inflate(method: &Method, compressed: Bytes) -> Result<Reserved, Status>
         let (plain, reservation) = if size.max(compressed.len()) <= SMALL_BYTES {
             work()
         } else {
-            tokio::task::spawn_blocking(work).await.map_err(|_| Status::unavailable(crate::grpc::STOPPING))?
+            tokio::task::spawn_blocking(work).await.map_err(|_| Status::unavailable(STOPPING))?
         };
         let plain =
             plain.map_err(|error| Status::internal(format!("a message is not valid gzip: {error}")))?;
