@@ -1,7 +1,7 @@
 //! `flotilla cluster retire` and `flotilla cluster resume`.
 
 use crate::archive::{STATUS, await_point, await_status, print_status};
-use crate::args::OutputArgument;
+use crate::args::{OutputArgument, duration};
 use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::session::Session;
@@ -17,7 +17,7 @@ pub(super) const EXAMPLES: &str = "Examples:
 #[derive(Debug, Args)]
 pub struct RetireArguments {
     /// How long running jobs, offset commits and transactions can still complete; producers are refused meanwhile
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = flotilla_types::duration::parse)]
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = duration)]
     grace: Duration,
     /// Do not prompt for confirmation
     #[arg(long)]

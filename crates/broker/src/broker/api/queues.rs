@@ -89,7 +89,7 @@ impl Broker {
         group_id: &GroupId,
         settlements: Vec<Settlement>,
     ) -> Result<Vec<Option<Failure>>, Error> {
-        self.queues.settle(context, group_id, settlements).await
+        self.queues.settle(Some(context), group_id, settlements).await
     }
 
     /// The delivery IDs of the cancelled jobs among the extensions in `settlements`.

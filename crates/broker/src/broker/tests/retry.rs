@@ -354,6 +354,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(archiver, sample::<archive::findings::RecordFindings>(), &CONTROLLER_READ).await;
     table.row(archiver, sample::<archive::retention::ReleasePoint>(), &CONTROLLER_READ).await;
     table.one_node::<archive::identity::FindObjects>(archiver).await;
+    table.one_node::<archive::retirement::AwaitFrozen>(archiver).await;
     table.row(archiver, sample::<archive::restore::topic::CreateRestoredTopic>(), &CONTROLLER_WRITE).await;
     table.row(archiver, sample::<archive::restore::finish::FinishRestore>(), &CONTROLLER_WRITE).await;
     table.row(archiver, sample::<archive::restore::topic::RestoreOffsets>(), &TRIM).await;

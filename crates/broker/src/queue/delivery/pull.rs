@@ -261,9 +261,7 @@ impl QueueManager {
             reason: String::new(),
             unprocessed: true,
         };
-        self.settle(&Context::internal(), group, deliveries.into_iter().map(release).collect())
-            .await
-            .map(drop)
+        self.settle(None, group, deliveries.into_iter().map(release).collect()).await.map(drop)
     }
 
     /// Until one of the leaders says that there may be a record.

@@ -47,10 +47,11 @@ declare_request! {
 pub(crate) struct RemoteFailure(#[serde(with = "crate::forward::failure")] pub Failure);
 
 impl QueueManager {
-    /// Settles records through any node. Returns the failure of each settlement, in order.
+    /// Settles records through any node. Returns the failure of each settlement, in order. `caller` is `None` if the node
+    /// settles on its own behalf, or has already checked the caller's permission for the topics.
     pub async fn settle(
         &self,
-        context: &Context,
+        caller: Option<&Context>,
         group: &GroupId,
         settlements: Vec<Settlement>,
     ) -> Result<Vec<Option<Failure>>, Error> {
@@ -62,7 +63,7 @@ impl QueueManager {
             answers[position] = Some(error.describe());
         }
         let calls = by_shard.into_iter().map(|(shard, (numbers, settlements))| async move {
-            if let Err(denied) = self.permit_settling(context, shard) {
+            if let Some(Err(denied)) = caller.map(|caller| self.permit_settling(caller, shard)) {
                 return (numbers, Err(denied));
             }
             (numbers, self.call(Settle { group: group.clone(), shard, settlements }).await)

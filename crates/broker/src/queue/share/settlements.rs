@@ -1,6 +1,5 @@
 //! The settlements with which the records of share consumers end.
 
-use crate::context::Context;
 use crate::queue::QueueManager;
 use crate::queue::delivery::settle::SETTLEMENTS_MAX;
 use crate::queue::partition::QueuePartition;
@@ -44,7 +43,7 @@ pub(super) async fn settle(
 ) -> Vec<Option<Failure>> {
     let mut failures = Vec::with_capacity(settlements.len());
     for chunk in settlements.chunks(SETTLEMENTS_MAX) {
-        let settled = manager.settle(&Context::internal(), group, chunk.to_vec()).await;
+        let settled = manager.settle(None, group, chunk.to_vec()).await;
         failures.extend(settled.unwrap_or_else(|error| vec![Some(error.describe()); chunk.len()]));
     }
     failures
