@@ -27,7 +27,7 @@ async fn a_group_delivers_the_remaining_records_and_its_start_passes_every_gap()
             assert_eq!(start(), Some(offset), "{shape}");
             assert!(is_record_at(&delivery.record, offset), "{shape}: {offset}");
             let ack = vec![says(delivery, Outcome::Acknowledge)];
-            let failures = queues.settle(&context(), &group(), ack).await.unwrap();
+            let failures = queues.settle(Some(&context()), &group(), ack).await.unwrap();
             assert!(matches!(failures[..], [None]), "{shape}: {failures:?}");
         }
         assert_eq!(start(), Some(END), "{shape}");
