@@ -53,6 +53,8 @@ fn queries() -> Vec<(String, String)> {
             all.push((format!("alert {alert}"), query.to_owned()));
         }
     }
+    // A standby is not a running node, and writes its metrics to a file.
+    all.retain(|(at, _)| at != "alert FlotillaStandbyLate");
     all
 }
 

@@ -9,7 +9,7 @@
 //! A node that was down or cut off has an outdated copy of the controller. Every node therefore also reads the
 //! [bucket](super::succession), at its start and regularly.
 
-use super::succession::{CHECK_INTERVAL, Directory};
+use super::succession::{CHECK_INTERVAL, Directory, Successor};
 use super::{Archiver, Error};
 use crate::core::control::{self, ControllerLeader};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
@@ -97,7 +97,12 @@ impl Archiver {
         if let Some(directory) = self.directory().filter(|_| force || successor.is_none()) {
             directory.set_last_point(None).await?;
             if force {
-                directory.remove_successor().await?;
+                let info = &self.core.info;
+                let peers = std::iter::once(&info.own)
+                    .chain(info.initial.iter().filter(|node| node.id != info.id))
+                    .map(|node| node.peer.clone());
+                let own = Successor { cluster: info.cluster, node: info.id, peers: peers.collect() };
+                directory.take_back(&own).await?;
             } else if let Some(found) = directory.successor().await? {
                 directory.set_last_point(retirement.and_then(|retirement| retirement.last_point)).await?;
                 successor = Some(found.cluster);

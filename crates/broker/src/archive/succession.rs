@@ -3,7 +3,7 @@
 //! | object | writer | meaning |
 //! | --- | --- | --- |
 //! | `retired` | the cluster | it accepts no change, and this restore point has everything |
-//! | `successor` | a failover | this cluster replaces it |
+//! | `successor` | a failover, or a forced resumption | this cluster replaces it |
 //!
 //! `successor` is created only if it is absent, so one failover wins. A failover creates it and then reads `retired`, and a
 //! cluster that resumes deletes `retired` and then reads `successor`. One of them therefore notices the other.
@@ -101,7 +101,19 @@ impl Directory {
         }?)
     }
 
-    pub(super) async fn remove_successor(&self) -> Result<(), Error> {
+    /// Makes this cluster the successor of the one that has replaced it, which therefore retires or stays retired.
+    pub(super) async fn take_back(&self, own: &Successor) -> Result<(), Error> {
+        let (mut last, mut seen) = (self.clone(), vec![own.cluster]);
+        while let Some(next) = last.successor().await?.filter(|next| !seen.contains(&next.cluster)) {
+            seen.push(next.cluster);
+            last = Self(self.0.of_cluster(next.cluster));
+        }
+        if seen.len() > 1 && last.claim(own).await?.cluster != own.cluster {
+            let cluster = last.0.cluster();
+            return Err(Error::Refused(format!(
+                "another cluster has just taken over from {cluster}; try again"
+            )));
+        }
         Ok(self.0.delete(&[SUCCESSOR.to_owned()]).await?)
     }
 

@@ -86,6 +86,11 @@ impl Objects {
         Self { retry_time, ..self.clone() }
     }
 
+    /// The objects of another cluster in the same bucket.
+    pub fn of_cluster(&self, cluster: ClusterId) -> Self {
+        Self { cluster, ..self.clone() }
+    }
+
     /// The URL of the bucket, without the cluster's directory.
     pub fn url(&self) -> &str {
         self.bucket.url()

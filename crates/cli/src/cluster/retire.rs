@@ -43,6 +43,15 @@ pub(super) async fn retire(session: &Session, arguments: &RetireArguments) -> Re
     let (printer, admin) = (arguments.output.printer(&STATUS)?, session.client().await?.admin());
     let status = admin.archive_status().await?;
     if status.retirement.is_none() && status.url.is_some() {
+        // A caller may be allowed to retire the cluster without seeing its topics.
+        for described in admin.describe_topics().await.unwrap_or_default() {
+            if described.settings.archive == Some(false) {
+                eprintln!(
+                    "warning: topic {} is not archived, and will be empty on the other site",
+                    described.topic.name
+                );
+            }
+        }
         confirm("make the cluster read-only for a failover", arguments.yes)?;
         // This leaves little for the last point, while producers wait.
         await_point(session, &admin).await?;

@@ -105,7 +105,7 @@ impl Source {
     }
 
     async fn has_run(&self, cluster: ClusterId) -> Result<bool, Error> {
-        has_points(&self.buckets(), cluster).await
+        is_used(&self.buckets(), cluster).await
     }
 }
 
@@ -294,16 +294,20 @@ async fn select_id(
     let own = Some(configured.cluster_id).filter(|id| !id.0.is_nil() && *id != source);
     let earlier = directory::earlier(&configured.data_dir).map(|(_, store)| store.cluster);
     for id in [own, earlier.or_else(|| directory::interrupted(&configured.data_dir))].into_iter().flatten() {
-        if !has_points(buckets, id).await? {
+        if !is_used(buckets, id).await? {
             return Ok(id);
         }
     }
     Ok(ClusterId(Uuid::new_v4()))
 }
 
-async fn has_points(buckets: &[Arc<dyn Bucket>], cluster: ClusterId) -> Result<bool, Error> {
+/// Whether the cluster has restore points, or was replaced before it had any.
+async fn is_used(buckets: &[Arc<dyn Bucket>], cluster: ClusterId) -> Result<bool, Error> {
     for bucket in buckets {
-        if Directory::new(bucket, cluster).has_points().await.map_err(failed)? {
+        let directory = Directory::new(bucket, cluster);
+        if directory.has_points().await.map_err(failed)?
+            || directory.successor().await.map_err(failed)?.is_some()
+        {
             return Ok(true);
         }
     }

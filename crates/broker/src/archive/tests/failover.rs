@@ -139,6 +139,9 @@ async fn a_cluster_with_a_successor_acknowledges_nothing_until_it_is_forced_to_r
         site.broker().resume_cluster(&context(), true).await.unwrap();
         sleep(20 * SECOND).await;
         assert_eq!((site.write(1).await, directory.successor().await), (vec![1], Ok(None)));
+        let bucket: Arc<dyn Bucket> = Arc::new(site.bucket.clone());
+        let fence = Directory::new(&bucket, successor(8).cluster).successor().await.unwrap();
+        assert_eq!(fence.map(|of| of.cluster), Some(site.broker().cluster()), "the successor retires");
         site.flush().await;
     }
 }

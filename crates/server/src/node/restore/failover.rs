@@ -137,8 +137,8 @@ impl Takeover<'_> {
         } else {
             if !self.options.unplanned && directory.last_point().await.map_err(failed)?.is_none() {
                 return Err(failed(format!(
-                    "cluster {from} is not retired; run `flotilla cluster retire` there. If it is lost, pass --unplanned, \
-                     which loses what it has acknowledged since its last restore point"
+                    "cluster {from} is not retired; run `flotilla cluster retire` there, and wait until it returns. If it is \
+                     lost, pass --unplanned, which loses what it has acknowledged since its last restore point"
                 )));
             }
             // The source must not be retired for a restore that cannot start.

@@ -36,11 +36,19 @@ impl Lineage {
         }
         let replacements: Vec<ClusterId> = all.iter().flat_map(|of| of.clusters().skip(1)).collect();
         all.retain(|lineage| !replacements.contains(&lineage.first));
+        // A cluster that was forced to resume has two predecessors.
+        let mut distinct: Vec<&Self> = all.iter().collect();
+        distinct.sort_by_key(|lineage| lineage.current());
+        distinct.dedup_by_key(|lineage| lineage.current());
         let selected = match known
             .and_then(|known| all.iter().find(|of| of.clusters().any(|cluster| cluster == known)))
         {
             Some(lineage) => vec![lineage],
-            None => all.iter().filter(|lineage| all.len() == 1 || is_preferred(lineage)).collect(),
+            None => distinct
+                .iter()
+                .copied()
+                .filter(|lineage| distinct.len() == 1 || is_preferred(lineage))
+                .collect(),
         };
         let url = bucket.url();
         match selected[..] {
@@ -49,7 +57,8 @@ impl Lineage {
                 Err(failed(format!("{url} has no archive; pass --from with the archive.url of the cluster")))
             }
             _ => {
-                let choices: Vec<String> = all.iter().map(|lineage| lineage.current().to_string()).collect();
+                let choices: Vec<String> =
+                    distinct.iter().map(|lineage| lineage.current().to_string()).collect();
                 Err(failed(format!(
                     "{url} has the archives of several clusters; pass --cluster with one of {}",
                     choices.join(", ")

@@ -100,8 +100,16 @@ pub(super) fn set_aside(found: &Identity, path: &Path) {
 pub(super) fn failover_steps(cluster: ClusterId, has_restored: bool, no_start: bool) -> String {
     let role = if has_restored { "is the first of" } else { "belongs to" };
     let start = if no_start { "Start it, and run" } else { "Run" };
+    let if_lost = if has_restored {
+        String::new()
+    } else {
+        format!(
+            "\nIf all nodes of that cluster have lost their disks, pass `--cluster {cluster} --unplanned` on one of them."
+        )
+    };
     format!(
         "This node {role} cluster {cluster}. {start} `flotilla-server failover` on the other nodes of this site.\n\
-         The cluster becomes writable when its partitions have their replicas. Then restart the clients with its addresses."
+         The cluster becomes writable when its partitions have their replicas. Then restart the clients with its addresses.\
+         {if_lost}"
     )
 }
