@@ -48,7 +48,7 @@ pub(super) async fn retire(session: &Session, arguments: &RetireArguments) -> Re
             if described.settings.archive == Some(false) {
                 eprintln!(
                     "warning: topic {} is not archived, and will be empty on the other site",
-                    described.topic.name
+                    described.topic.topic
                 );
             }
         }
