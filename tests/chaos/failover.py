@@ -48,6 +48,7 @@ def create_keys(directory: Path) -> None:
     output_of([*request, "-subj", "/CN=ca", "-keyout", directory / "ca.key", "-out", directory / "ca.pem"])
     signed = ["-CA", directory / "ca.pem", "-CAkey", directory / "ca.key", "-addext", "basicConstraints=CA:FALSE"]
     names = ["-subj", "/CN=node", "-addext", "subjectAltName=IP:127.0.0.1"]
+    names += ["-addext", "extendedKeyUsage=serverAuth,clientAuth"]
     output_of([*request, *signed, *names, "-keyout", directory / "node.key", "-out", directory / "node.pem"])
 
 
