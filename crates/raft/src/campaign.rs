@@ -2,11 +2,23 @@
 
 use crate::metrics::Cause;
 use crate::spans::Spans;
+use crate::types::{LogId, Vote};
 use flotilla_types::trace::{Origin, Span, SpanKind};
 use flotilla_types::{Monotonic, NodeId, ShardId, Term};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use tokio::sync::watch;
+
+/// The terms that split votes and shorter logs explain.
+const ORDINARY_TERMS: u64 = 2;
+const PATIENCE_MAX: u64 = 6;
+
+/// The factor on the timeouts of an election. It grows with each further term that has had no leader: if a voter needs longer
+/// to store its vote than the candidate waits, no election succeeds.
+pub(crate) fn patience(vote: &Vote, last: Option<LogId>) -> u32 {
+    let failed = last.filter(|_| !vote.committed).map(|id| vote.leader_id.term.saturating_sub(*id.leader_id));
+    (2 * failed.unwrap_or(0).saturating_sub(ORDINARY_TERMS)).clamp(1, PATIENCE_MAX) as u32
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Campaign {

@@ -7,9 +7,11 @@
 //!    Every other campaign starts with a pre-vote.
 //! 3. A voter that rejects a candidate with a shorter log campaigns at once.
 //! 4. In other cases, and after a few attempts, a replica waits for a random election timeout.
+//! 5. All timeouts [grow](crate::campaign::patience) while terms pass without a leader, because a vote waits for a disk.
 //!
 //! All campaigns are [paced](crate::pacer). The safety of writes does not depend on this module.
 
+use crate::campaign;
 use crate::host::Host;
 use crate::metrics::Cause;
 use crate::shard::Shard;
@@ -247,7 +249,7 @@ impl Shard {
             self.start_campaign(gone).await;
             self.campaign_ended(vote).await;
         };
-        let _ = tokio::time::timeout(2 * links.config.call_timeout(), campaign).await;
+        let _ = tokio::time::timeout(2 * self.patience() * links.config.call_timeout(), campaign).await;
         // A vote for another candidate is left to `reschedule`, which gives that candidate time.
         if let Some(own) = Some(self.vote()).filter(|vote| node(vote.leader_id.voted_for) == links.node) {
             schedule.vote = own;
@@ -322,7 +324,11 @@ impl Shard {
     }
 
     fn election_timeout(&self) -> Duration {
-        self.jittered(self.links.config.election_min(), self.links.config.election_max())
+        self.patience() * self.jittered(self.links.config.election_min(), self.links.config.election_max())
+    }
+
+    fn patience(&self) -> u32 {
+        campaign::patience(&self.vote(), self.log.last())
     }
 
     fn jittered(&self, min: Duration, max: Duration) -> Duration {

@@ -199,10 +199,12 @@ impl Peer {
         let Network { links, shard, campaign, .. } = &self.network;
         campaign.ask(links.spans.now());
         let frame = self.addressed(wire::vote(kind, *shard, &request));
+        let timeout =
+            crate::campaign::patience(&request.vote, request.last_log_id) * links.config.call_timeout();
         let ask = async {
             let mut pause = NOT_STARTED_PAUSE;
             loop {
-                match links.ask(self.to.node, frame.clone(), links.config.call_timeout()).await {
+                match links.ask(self.to.node, frame.clone(), timeout).await {
                     // A new shard starts on its nodes at nearly the same time, not at exactly the same.
                     Err(CallError::Refused(Refusal::UnknownShard)) => {
                         tokio::time::sleep(pause).await;
@@ -214,7 +216,7 @@ impl Peer {
                 }
             }
         };
-        let ttl = option.hard_ttl().max(links.config.call_timeout());
+        let ttl = option.hard_ttl().max(timeout);
         let response =
             tokio::time::timeout(ttl, ask).await.unwrap_or_else(|_| Err(failed(CallError::TimedOut(ttl))));
         if !response.as_ref().is_ok_and(|response| response.vote_granted) {

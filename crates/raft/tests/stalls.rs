@@ -115,3 +115,24 @@ async fn a_disk_counts_as_stalled_for_as_long_again_as_it_has() {
         assert_eq!(cluster.host(NodeId(2)).fault(LEADER), fault);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_election_succeeds_if_a_vote_takes_longer_than_the_election_timeout() {
+    for (slow, latency_ms) in [(&[3][..], 1200), (&[3], 3000), (&[2, 3], 1200), (&[2, 3], 2000)] {
+        let mut cluster = Cluster::start(3, Config::default()).await;
+        cluster.start_shard(SHARD, &[1, 2, 3]).await;
+        cluster.append(SHARD, b"first").await;
+        for id in slow {
+            cluster.stores[&NodeId(*id)].set_sync_latency(Duration::from_millis(latency_ms));
+        }
+        cluster.kill(LEADER);
+        let survivors = [2, 3].map(|id| cluster.shard(NodeId(id), SHARD));
+        let elected = async {
+            while !survivors.iter().any(|shard| shard.leadership().is_leader) {
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let result = tokio::time::timeout(Duration::from_secs(30), elected).await;
+        assert!(result.is_ok(), "no leader with syncs of {latency_ms} ms on {slow:?}");
+    }
+}
