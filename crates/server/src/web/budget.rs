@@ -73,7 +73,11 @@ mod tests {
             Bytes::from_static(b"file"),
             &flotilla_broker::memory::ReadMemory::new(1 << 30, Default::default()),
         );
-        assert_eq!(budget.reserve(&mut second, MIB).unwrap_err().code.status(), 429);
+        let error = budget.reserve(&mut second, MIB).unwrap_err();
+        assert_eq!(
+            (error.code.status().as_u16(), error.failure.reason),
+            (429, flotilla_types::Reason::Overloaded)
+        );
         drop(body);
         budget.reserve(&mut second, 3 * MIB).unwrap();
     }

@@ -73,6 +73,7 @@ impl Error {
             StatusCode::UNAUTHORIZED => Reason::Unauthenticated,
             StatusCode::FORBIDDEN => Reason::PermissionDenied,
             StatusCode::NOT_FOUND => Reason::NotFound,
+            StatusCode::TOO_MANY_REQUESTS => Reason::Overloaded,
             _ => Reason::InvalidArgument,
         };
         let message = flotilla_types::text::abbreviate(message.as_ref(), MESSAGE_MAX_BYTES);
