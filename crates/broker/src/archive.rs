@@ -168,6 +168,7 @@ impl Archiver {
             Box::pin(self.run_reports()),
             Box::pin(self.run_identity_checks()),
             Box::pin(self.run_retirement_checks()),
+            Box::pin(self.run_claim_renewals()),
             Box::pin(self.run_seeding()),
             Box::pin(self.run_replication()),
             Box::pin(self.run_gauges()),

@@ -9,12 +9,13 @@
 //! A node that was down or cut off has an outdated copy of the controller. Every node therefore also reads the
 //! [bucket](super::succession), at its start and regularly.
 
+use super::state::{PREDECESSORS, Predecessor};
 use super::succession::{CHECK_INTERVAL, Directory, Successor};
 use super::{Archiver, Error};
 use crate::core::control::{self, ControllerLeader};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, Controller, Retirement};
-use flotilla_types::{FeatureLevel, LogIndex, ShardId};
+use flotilla_types::{FeatureLevel, LogIndex, ShardId, TopicId};
 use std::time::Duration;
 
 /// The longest grace period. Producers are refused meanwhile.
@@ -23,6 +24,7 @@ pub const GRACE_MAX: Duration = Duration::from_secs(3600);
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 /// How soon a node that only the bucket keeps read-only notices that the cluster has resumed.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 declare_request! {
@@ -94,15 +96,11 @@ impl Archiver {
         *resumes += 1;
         let retirement = self.retirement()?;
         let mut successor = retirement.and_then(|retirement| retirement.successor);
+        let mut replaced = Vec::new();
         if let Some(directory) = self.directory().filter(|_| force || successor.is_none()) {
             directory.set_last_point(None).await?;
             if force {
-                let info = &self.core.info;
-                let peers = std::iter::once(&info.own)
-                    .chain(info.initial.iter().filter(|node| node.id != info.id))
-                    .map(|node| node.peer.clone());
-                let own = Successor { cluster: info.cluster, node: info.id, peers: peers.collect() };
-                directory.take_back(&own).await?;
+                replaced = directory.take_back(&self.as_successor()).await?;
             } else if let Some(found) = directory.successor().await? {
                 directory.set_last_point(retirement.and_then(|retirement| retirement.last_point)).await?;
                 successor = Some(found.cluster);
@@ -119,6 +117,12 @@ impl Archiver {
             tracing::warn!("the cluster has resumed, and is writable again");
         }
         self.set_found(None);
+        self.update(&PREDECESSORS, |predecessors| {
+            for cluster in replaced {
+                Predecessor { cluster, topics_below: TopicId(0) }.add_to(predecessors);
+            }
+        })
+        .await?;
         self.point_requested.notify_one();
         Ok(self.core.version())
     }
@@ -194,6 +198,36 @@ impl Archiver {
             if let Err(error) = self.check_bucket(is_found).await {
                 tracing::debug!(%error, "cannot check whether another cluster has taken over");
             }
+        }
+    }
+
+    /// Keeps the clusters that this one has replaced read-only, even if their directories are deleted.
+    pub(super) async fn run_claim_renewals(&self) {
+        loop {
+            tokio::time::sleep(RENEWAL_INTERVAL).await;
+            if let Err(error) = self.renew_claims().await {
+                tracing::debug!(%error, "cannot check that earlier clusters stay retired");
+            }
+        }
+    }
+
+    async fn renew_claims(&self) -> Result<(), Error> {
+        let Some(directory) = self.directory() else { return Ok(()) };
+        if self.core.led(ShardId::CONTROLLER).is_some() && self.core.routes().retirement.is_none() {
+            for predecessor in self.setting(&PREDECESSORS)? {
+                directory.renew_claim(predecessor.cluster, &self.as_successor()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn as_successor(&self) -> Successor {
+        let info = &self.core.info;
+        let nodes = std::iter::once(&info.own).chain(info.initial.iter().filter(|node| node.id != info.id));
+        Successor {
+            cluster: info.cluster,
+            node: info.id,
+            peers: nodes.map(|node| node.peer.clone()).collect(),
         }
     }
 

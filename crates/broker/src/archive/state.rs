@@ -19,6 +19,27 @@ pub(super) const PROGRESS: Setting<Progress> = Setting::new("archive.progress");
 pub(super) const CLUSTER_RESTORE: Setting<ClusterRestore> = Setting::new("archive.restore");
 /// The cluster from which this one was restored.
 pub(super) const ORIGIN: Setting<Option<ClusterId>> = Setting::new("archive.origin");
+/// The clusters from which this one has taken over, oldest first.
+pub(super) const PREDECESSORS: Setting<Vec<Predecessor>> = Setting::new("archive.predecessors");
+const PREDECESSORS_MAX: usize = 8;
+
+/// A cluster that a failover or a forced resumption has replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Predecessor {
+    pub cluster: ClusterId,
+    /// The IDs below this one name the same topics in both clusters.
+    pub topics_below: TopicId,
+}
+
+impl Predecessor {
+    /// Adds it unless its cluster is listed, and drops the oldest at the limit.
+    pub(super) fn add_to(self, predecessors: &mut Vec<Self>) {
+        if predecessors.iter().all(|known| known.cluster != self.cluster) {
+            predecessors.push(self);
+            predecessors.drain(..predecessors.len().saturating_sub(PREDECESSORS_MAX));
+        }
+    }
+}
 
 /// The result of the last rounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,6 +129,10 @@ pub(crate) fn progress(controller: &Controller) -> Progress {
     PROGRESS.get_or_default(controller)
 }
 
+pub(crate) fn predecessors(controller: &Controller) -> Vec<Predecessor> {
+    PREDECESSORS.get_or_default(controller)
+}
+
 pub(crate) fn cluster_restore(controller: &Controller) -> Option<ClusterRestore> {
     CLUSTER_RESTORE.get(controller).ok()?
 }
@@ -141,6 +166,7 @@ pub(super) fn check(controller: &Controller) -> Result<(), Error> {
     PROGRESS.get(controller)?;
     CLUSTER_RESTORE.get(controller)?;
     ORIGIN.get(controller)?;
+    PREDECESSORS.get(controller)?;
     identity::ANNOUNCED.get(controller)?;
     findings::VERIFICATION.get(controller)?;
     retention::RETENTION.get(controller)?;

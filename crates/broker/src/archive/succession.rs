@@ -101,8 +101,9 @@ impl Directory {
         }?)
     }
 
-    /// Makes this cluster the successor of the one that has replaced it, which therefore retires or stays retired.
-    pub(super) async fn take_back(&self, own: &Successor) -> Result<(), Error> {
+    /// Makes this cluster the successor of the one that has replaced it, which therefore retires or stays retired. Returns
+    /// the clusters that it replaces.
+    pub(super) async fn take_back(&self, own: &Successor) -> Result<Vec<ClusterId>, Error> {
         let (mut last, mut seen) = (self.clone(), vec![own.cluster]);
         while let Some(next) = last.successor().await?.filter(|next| !seen.contains(&next.cluster)) {
             seen.push(next.cluster);
@@ -114,7 +115,19 @@ impl Directory {
                 "another cluster has just taken over from {cluster}; try again"
             )));
         }
-        Ok(self.0.delete(&[SUCCESSOR.to_owned()]).await?)
+        self.0.delete(&[SUCCESSOR.to_owned()]).await?;
+        Ok(seen.split_off(1))
+    }
+
+    /// Records this cluster as the successor of `predecessor` if that has none, as after the deletion of its directory.
+    pub(super) async fn renew_claim(&self, predecessor: ClusterId, own: &Successor) -> Result<(), Error> {
+        let directory = Self(self.0.of_cluster(predecessor));
+        // In this order, because a cluster that takes back its place first becomes this one's successor.
+        if directory.successor().await?.is_none() && self.successor().await?.is_none() {
+            directory.claim(own).await?;
+            tracing::warn!(%predecessor, "the archive no longer showed that this cluster has taken over; recorded it again");
+        }
+        Ok(())
     }
 
     async fn read<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Error> {

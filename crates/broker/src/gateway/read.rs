@@ -166,7 +166,13 @@ impl Gateway {
                 format!("cursor {text:.40} {why}; pass the cursor of an earlier response, or omit it");
             Error::remote(Failure::new(Reason::InvalidArgument, message).with("field", "cursor"))
         };
+        let from_predecessor = || {
+            let predecessors = self.core.read_controller(crate::archive::state::predecessors).ok()?;
+            let mut sharing = predecessors.into_iter().filter(|earlier| topic.id < earlier.topics_below);
+            sharing.find_map(|earlier| Cursor::decode(text, earlier.cluster))
+        };
         let mut cursor = Cursor::decode(text, self.core.info.cluster)
+            .or_else(from_predecessor)
             .ok_or_else(|| invalid("is damaged, or is from another cluster".to_owned()))?;
         if cursor.topic_id != topic.id {
             return Err(invalid(format!(

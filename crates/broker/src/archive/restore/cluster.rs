@@ -6,7 +6,7 @@ use super::selection::{Search, find_cluster, with_remedies};
 use super::{Coordinators, RETRY_TIME, SHARDS_AT_ONCE, restored_term};
 use crate::archive::point::Point;
 use crate::archive::replay::{Archive, Source, write};
-use crate::archive::state::{self, ClusterRestore, Failover};
+use crate::archive::state::{self, ClusterRestore, Failover, Predecessor};
 use crate::archive::verify::Depth;
 use crate::archive::{Error, PointSummary, VERIFY_BYTES, setting};
 use crate::core::objects::{Budget, Objects};
@@ -19,7 +19,9 @@ use flotilla_machine::Shard as State;
 use flotilla_machine::controller::{Controller, NodeSpec, RestoredCluster};
 use flotilla_raft::seed::Seed;
 use flotilla_store::{Bucket, Store};
-use flotilla_types::{ClusterId, FeatureLevel, Offset, PartitionId, ShardId, TimestampMs, TopicName};
+use flotilla_types::{
+    ClusterId, FeatureLevel, Offset, PartitionId, ShardId, TimestampMs, TopicId, TopicName,
+};
 use futures::future::{try_join, try_join_all};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -307,6 +309,12 @@ impl ClusterPlan {
         );
         settings.insert(state::ORIGIN.name.to_owned(), Some(setting::encode(&self.source)));
         settings.insert(RESTORED_BELOW.to_owned(), Some(applied.index.next().to_string()));
+        if failover.is_some() {
+            let mut predecessors = state::predecessors(controller);
+            Predecessor { cluster: self.source, topics_below: TopicId(applied.index.next().get()) }
+                .add_to(&mut predecessors);
+            settings.insert(state::PREDECESSORS.name.to_owned(), Some(setting::encode(&predecessors)));
+        }
         let cluster = RestoredCluster { id: identity.cluster, node, store: identity.store, settings };
         state.restore_controller(seed.term, &cluster).map_err(|broken| Error::Refused(broken.to_string()))?;
         write(store, seed.vote()).await?;

@@ -5,6 +5,7 @@ use crate::admin::Trim;
 use crate::archive::restore::cluster::RestoreCluster;
 use crate::archive::succession::{Directory, Successor};
 use crate::archive::{Failover, setting};
+use crate::gateway::{Read, ReadLimits, ReadPage};
 use crate::groups::CommitOffsets;
 use crate::health::Status;
 use crate::queue::{Delivery, Outcome, Settlement};
@@ -43,6 +44,20 @@ async fn take_over(bucket: MemoryBucket, failover: Failover) -> Site {
     }
     until("the end of the restore", async || site.status().await.restores.is_empty()).await;
     site
+}
+
+async fn read_after(site: &Site, cursor: &str) -> Result<ReadPage, Failure> {
+    let read = Read {
+        topic: orders(),
+        partition: None,
+        cursor: cursor.to_owned(),
+        from: String::new(),
+        max_records: 0,
+        max_wait: Duration::ZERO,
+        filter: None,
+        limits: ReadLimits::default(),
+    };
+    site.broker().read_records(&context(), read).await.map_err(|error| error.describe())
 }
 
 async fn acknowledge(site: &Site, job: &Delivery) -> Result<(), Failure> {
@@ -108,6 +123,29 @@ async fn a_planned_failover_loses_nothing_and_continues_the_offsets() {
     assert_eq!(new.read().await, acknowledged);
     assert_eq!(new.work(acknowledged.len() - 1).await, acknowledged[1..]);
     assert_eq!(new.write(1).await, [acknowledged.len() as u64]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_accepts_the_cursors_of_its_predecessor_and_keeps_it_retired() {
+    let site = Site::start_with(3, TopicSettings::default(), |_| {}).await;
+    site.write(1).await;
+    let (cursor, old) = (read_after(&site, "").await.unwrap().cursor, directory(&site));
+    site.write(1).await;
+    site.broker().retire_cluster(&context(), Duration::ZERO).await.unwrap();
+    last_point(&site).await;
+    let new = take_over(site.lose(), Failover::Planned).await;
+    let records = read_after(&new, &cursor).await.unwrap().records;
+    assert_eq!(records.iter().map(|record| record.offset).collect::<Vec<_>>(), [Offset(1)]);
+
+    assert_eq!(old.successor().await, Ok(None), "as after the deletion of its directory");
+    sleep(61 * SECOND).await;
+    assert_eq!(old.successor().await.unwrap().map(|of| of.cluster), Some(new.broker().cluster()));
+
+    // The predecessor takes back its place.
+    old.take_back(&Successor { cluster: old.0.cluster(), ..successor(0) }).await.unwrap();
+    sleep(200 * SECOND).await;
+    assert_eq!(old.successor().await, Ok(None));
+    assert!(new.produce(keyed(0, None)).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
