@@ -520,6 +520,10 @@ pub struct Topic {
     /// not see the settings. Older nodes do not set it.
     #[prost(message, optional, tag = "9")]
     pub warnings: ::core::option::Option<Warnings>,
+    /// Like `config`, but with the default of each setting that is not set. Requests ignore it, and
+    /// older nodes do not set it.
+    #[prost(message, optional, tag = "10")]
+    pub effective_config: ::core::option::Option<TopicConfig>,
 }
 /// Settings or requests that are accepted, but lose data or have no effect. Show them to the user.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9421,6 +9425,10 @@ pub mod settle_request {
         /// after the 20th.
         #[prost(bool, tag = "5")]
         pub unprocessed: bool,
+        /// Where the failure occurred, such as stack frames, innermost first, or the last lines of stderr.
+        /// It gets the space that `reason` leaves. Ignored below feature level 17.
+        #[prost(string, tag = "6")]
+        pub stack: ::prost::alloc::string::String,
     }
     #[derive(
         Clone,
@@ -9617,6 +9625,9 @@ pub struct Job {
     /// When it was stored.
     #[prost(message, optional, tag = "14")]
     pub enqueued: ::core::option::Option<::prost_types::Timestamp>,
+    /// The start of Settlement.stack of the last failed attempt. It shares the bytes of `last_error`.
+    #[prost(string, tag = "15")]
+    pub stack: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Job`.
 pub mod job {
@@ -9705,6 +9716,164 @@ pub mod job {
             }
         }
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryJobRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    #[prost(int64, tag = "4")]
+    pub offset: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryJobResponse {
+    /// The state that the job had. A waiting job is left unchanged.
+    #[prost(enumeration = "job::State", tag = "1")]
+    pub previous_state: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQueuesRequest {
+    /// If set, only this group is listed.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Defaults to 1,000, which is also the maximum.
+    #[prost(int32, tag = "2")]
+    pub page_size: i32,
+    #[prost(string, tag = "3")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQueuesResponse {
+    /// Ordered by name.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<QueueOverview>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// A queue group, in the topics that the caller may describe. The leaders keep the results of attempts
+/// in memory for an hour, so a restart removes those of a node.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueOverview {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(enumeration = "queue_overview::State", tag = "3")]
+    pub state: i32,
+    /// All unsettled jobs. Besides the next four counts, it includes the jobs that wait for a
+    /// transaction or for their dead letter.
+    #[prost(int64, tag = "4")]
+    pub depth: i64,
+    /// The number of jobs in each Job.State.
+    #[prost(int64, tag = "5")]
+    pub waiting: i64,
+    #[prost(int64, tag = "6")]
+    pub delayed: i64,
+    #[prost(int64, tag = "7")]
+    pub running: i64,
+    #[prost(int64, tag = "8")]
+    pub retrying: i64,
+    /// The dead letters that were not replayed or purged. An upper bound if their topic is shared.
+    #[prost(int64, tag = "9")]
+    pub dead: i64,
+    /// The workers with a stream.
+    #[prost(int64, tag = "10")]
+    pub workers: i64,
+    /// The longest time for which an unsettled job has been due.
+    #[prost(message, optional, tag = "11")]
+    pub oldest_age: ::core::option::Option<::prost_types::Duration>,
+    /// Acknowledged and failed attempts, over the last 60 to 90 seconds.
+    #[prost(double, tag = "12")]
+    pub completed_per_minute: f64,
+    #[prost(double, tag = "13")]
+    pub failed_per_minute: f64,
+    /// The attempts that have failed since the last acknowledgement.
+    #[prost(int64, tag = "14")]
+    pub consecutive_failures: i64,
+    /// The first line of the latest failure's reason. Empty without `read` on its topic.
+    #[prost(string, tag = "15")]
+    pub last_error: ::prost::alloc::string::String,
+    /// Set while the group is paused. A time in the year 9999 means until it is resumed.
+    #[prost(message, optional, tag = "16")]
+    pub paused_until: ::core::option::Option<::prost_types::Timestamp>,
+    /// True if a leader did not report, so that the counts are lower bounds.
+    #[prost(bool, tag = "17")]
+    pub partial: bool,
+}
+/// Nested message and enum types in `QueueOverview`.
+pub mod queue_overview {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// It has no workers.
+        Idle = 1,
+        Active = 2,
+        Paused = 3,
+        /// Its last three attempts have failed, or all attempts of the last hour.
+        Failing = 4,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Idle => "STATE_IDLE",
+                Self::Active => "STATE_ACTIVE",
+                Self::Paused => "STATE_PAUSED",
+                Self::Failing => "STATE_FAILING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATE_IDLE" => Some(Self::Idle),
+                "STATE_ACTIVE" => Some(Self::Active),
+                "STATE_PAUSED" => Some(Self::Paused),
+                "STATE_FAILING" => Some(Self::Failing),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteQueueRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// If true, the call succeeds although the group has workers or running jobs.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+    /// If true, nothing is deleted, and the response describes what would be.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeleteQueueResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub deleted_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The group's topics and dead-letter topics that remain, each with the reason.
+    #[prost(map = "string, string", tag = "2")]
+    pub kept_topics: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetJobRequest {
@@ -9825,6 +9994,9 @@ pub struct DeadLetter {
     /// The schema_id of the original batch.
     #[prost(int32, optional, tag = "18")]
     pub schema_id: ::core::option::Option<i32>,
+    /// Settlement.stack of the last attempt. With `reason`, it has at most 1,024 bytes.
+    #[prost(string, tag = "19")]
+    pub stack: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `DeadLetter`.
 pub mod dead_letter {
@@ -9884,7 +10056,8 @@ pub struct ListDeadLettersRequest {
     pub page_size: i32,
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
-    /// Optional filter, such as `cause=REJECTED reason~timeout age<1h correlation_id=trip-7`.
+    /// Optional filter, such as `cause=REJECTED reason~timeout age<1h correlation_id=trip-7`. From
+    /// release 0.4, `job=0@3` selects a partition and offset.
     #[prost(string, tag = "5")]
     pub filter: ::prost::alloc::string::String,
 }
@@ -10436,6 +10609,86 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("flotilla.v1.Queue", "Reschedule"));
             self.inner.unary(req, path, codec).await
         }
+        /// Runs a dead, retrying or delayed job now, only in this group. A dead job starts again at its
+        /// first attempt. Fails with INVALID_ARGUMENT for a job that is running or was settled otherwise,
+        /// so do not retry it after an unknown outcome. Requires feature level 17.
+        pub async fn retry_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RetryJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetryJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/RetryJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "RetryJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists queue groups with their depth, rates and last error. It confirms no leadership, so the
+        /// counts may be slightly stale. Requires feature level 16.
+        pub async fn list_queues(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/ListQueues",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListQueues"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a queue group. Also deletes the topic of the same name and its default dead-letter
+        /// topic, unless another group uses them. It is not idempotent, so do not retry it after an unknown
+        /// outcome. Requires feature level 16.
+        pub async fn delete_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/DeleteQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "DeleteQueue"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
         /// next_page_token, and add up the counts. After an error, retry with the same token. This call
         /// and the following ones require feature level 15.
@@ -10694,6 +10947,35 @@ pub mod queue_server {
             request: tonic::Request<super::RescheduleRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RescheduleResponse>,
+            tonic::Status,
+        >;
+        /// Runs a dead, retrying or delayed job now, only in this group. A dead job starts again at its
+        /// first attempt. Fails with INVALID_ARGUMENT for a job that is running or was settled otherwise,
+        /// so do not retry it after an unknown outcome. Requires feature level 17.
+        async fn retry_job(
+            &self,
+            request: tonic::Request<super::RetryJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetryJobResponse>,
+            tonic::Status,
+        >;
+        /// Lists queue groups with their depth, rates and last error. It confirms no leadership, so the
+        /// counts may be slightly stale. Requires feature level 16.
+        async fn list_queues(
+            &self,
+            request: tonic::Request<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a queue group. Also deletes the topic of the same name and its default dead-letter
+        /// topic, unless another group uses them. It is not idempotent, so do not retry it after an unknown
+        /// outcome. Requires feature level 16.
+        async fn delete_queue(
+            &self,
+            request: tonic::Request<super::DeleteQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueueResponse>,
             tonic::Status,
         >;
         /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
@@ -11245,6 +11527,135 @@ pub mod queue_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RescheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/RetryJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct RetryJobSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::RetryJobRequest>
+                    for RetryJobSvc<T> {
+                        type Response = super::RetryJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RetryJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::retry_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RetryJobSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/ListQueues" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQueuesSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::ListQueuesRequest>
+                    for ListQueuesSvc<T> {
+                        type Response = super::ListQueuesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQueuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::list_queues(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQueuesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/DeleteQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteQueueSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::DeleteQueueRequest>
+                    for DeleteQueueSvc<T> {
+                        type Response = super::DeleteQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::delete_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteQueueSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
