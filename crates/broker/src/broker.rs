@@ -11,8 +11,9 @@ mod relay;
 mod subscription;
 
 pub use api::{
-    AnyGroup, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, LocalReplicas,
-    PasswordLogin, Quorum, QuorumReplica, ScramChallenge, ShareGroup, TopicEdit, TopicUsage,
+    AnyGroup, CoordinatorKey, DeletedQueue, Fetched, GroupList, GroupType, KafkaMetadata, ListQueues,
+    ListedGroup, LocalReplicas, PasswordLogin, Quorum, QuorumReplica, ScramChallenge, ShareGroup, TopicEdit,
+    TopicUsage,
 };
 
 use crate::access::quotas::Quotas;

@@ -34,6 +34,7 @@ pub(crate) mod slowest;
 mod spans;
 mod start;
 pub(crate) mod status;
+pub(crate) mod streak;
 mod timers;
 mod topic_metadata;
 mod update;

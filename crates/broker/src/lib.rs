@@ -59,9 +59,9 @@ pub use crate::telemetry::metrics::Metrics;
 pub use access::Denied;
 pub use admin::partitions;
 pub use broker::{
-    AnyGroup, Broker, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup,
-    LocalReplicas, Parts, PasswordLogin, Quorum, QuorumReplica, ScramChallenge, ShareGroup, TopicEdit,
-    TopicUsage,
+    AnyGroup, Broker, CoordinatorKey, DeletedQueue, Fetched, GroupList, GroupType, KafkaMetadata, ListQueues,
+    ListedGroup, LocalReplicas, Parts, PasswordLogin, Quorum, QuorumReplica, ScramChallenge, ShareGroup,
+    TopicEdit, TopicUsage,
 };
 pub use config::Config;
 pub use context::{

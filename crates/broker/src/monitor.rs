@@ -6,9 +6,11 @@
 mod access;
 mod cache;
 pub(crate) mod lag;
+pub(crate) mod overview;
 pub(crate) mod queues;
 pub(crate) mod rates;
 pub(crate) mod readers;
+pub(crate) mod results;
 mod status;
 mod topics;
 pub(crate) mod traces;
@@ -16,13 +18,16 @@ pub(crate) mod transactions;
 
 pub use crate::core::gather::{MissingNodes, NodeFailure};
 pub use crate::groups::status::{Activity, GroupStatus};
+pub use crate::groups::streak::Streak;
 pub use crate::telemetry::traffic::STEP;
 pub use access::AccessState;
 pub use cache::MAX_AGE;
 pub use lag::{GroupLag, GroupLags};
+pub use overview::{QueueOverview, QueueOverviews};
 pub use queues::{LetterCount, LetterCounts};
 pub use rates::{Throughput, Traffic, TrafficPoint};
 pub use readers::{ReaderType, TopicReaders};
+pub use results::{FrequentError, QueueResults};
 pub use status::ClusterStatus;
 pub use topics::{OffsetRange, TopicState, TopicStates};
 pub use traces::{RecentTraces, RecordLocation, SPANS_PER_NODE, TraceList, TraceSpans};
@@ -51,6 +56,8 @@ pub(crate) const HANDLERS: &[Handler<Monitor>] = &[
     Handler::of::<transactions::GetTransactionReport>(),
     Handler::of::<lag::GetLagReport>(),
     Handler::of::<queues::GetQueueReport>(),
+    Handler::of::<overview::GetQueueOverviews>(),
+    Handler::of::<results::GetQueueResults>(),
     Handler::of::<traces::FindAppend>(),
     Handler::of::<traces::GetSpans>(),
     Handler::of::<traces::ListTraces>(),

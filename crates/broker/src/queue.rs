@@ -46,16 +46,20 @@ pub use dead_letters::replay::{LetterRun, LetterSelection, Progress, ReplayTo};
 pub use delivery::receive::{Event, Receiver, Room};
 pub use delivery::settle::{SETTLEMENTS_MAX, check_settlement_count};
 pub use depth::Depth;
+pub use depth::states::JobCounts;
 pub use flotilla_machine::queue::{Backoff, Cause, Policy, Setting, Settings};
 pub use partition::outcomes::SideStats;
+pub use partition::results::{FailedAttempt, STEP, STEPS, StepResults};
 pub use types::error::Error;
 pub use types::obstacle::Obstacle;
 pub use types::request::{
     Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, Side, StreamOptions, TenantBreaker,
 };
+pub use types::stack::with_stack;
 
 pub(crate) use log::LogReader;
 pub(crate) use manager::{Local, QueueManager};
+pub(crate) use partition::results::step_of;
 pub(crate) use types::names::{LETTERS_GROUP, check_group, topic_of as dead_letter_topic};
 pub(crate) use types::request::ReleaseUnsent;
 
@@ -74,6 +78,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<manager::sync::SyncGroup>(),
     Handler::of::<manager::message_ids::FindMessageIds>(),
     Handler::of::<admin::list::GetUsed>(),
+    Handler::of::<admin::list::GetWorkers>(),
     Handler::of::<admin::jobs::FindJobs>(),
     Handler::of::<delivery::settle::Settle>(),
     Handler::of::<delivery::stage::StageSettlements>(),

@@ -8,10 +8,11 @@ use crate::ui::{self, Page, Tone};
 use crate::url::Url;
 use flotilla_broker::AnyGroup;
 use flotilla_broker::groups::{self, Group};
-use flotilla_broker::monitor::Activity;
+use flotilla_broker::monitor::{Activity, GroupStatus};
 use flotilla_broker::queue::QueueGroup;
+use flotilla_input::trace_target::RecordPosition;
 use flotilla_types::format::{elapsed, rfc3339};
-use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Offset, PartitionId, Permission, Resource, TimestampMs, TopicName};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,6 +21,12 @@ use std::time::Duration;
 pub(crate) const GROUP: &str = "group";
 
 pub(crate) const LIST: &str = "/console/groups";
+pub(crate) const QUEUES: &str = "/console/queues";
+pub(crate) const EDIT: &str = "/console/queues/edit";
+pub(crate) const JOB: &str = "/console/queues/job";
+pub(crate) const RETRY: &str = "/console/queues/retry";
+/// The parameter with a job's address.
+pub(crate) const ADDRESS: &str = "job";
 /// The first tab of either group type.
 pub(crate) const DETAIL: &str = "/console/groups/group";
 pub(crate) const LAG: &str = "/console/groups/lag";
@@ -35,6 +42,8 @@ pub(crate) const DELETE: &str = "/console/groups/delete";
 
 /// Long enough for a leader election, and shorter than the script's timeout for an update.
 pub(crate) const LOAD_TIMEOUT: Duration = Duration::from_secs(6);
+/// The start of the year 9999. A pause that ends later has no end.
+const UNTIL_RESUMED: TimestampMs = 253_370_764_800_000;
 const GROUPS_SHOWN: usize = 5;
 const TOPICS_SHOWN: usize = 3;
 const ACTIONS: [(&str, &str, Permission); 3] = [
@@ -45,6 +54,16 @@ const ACTIONS: [(&str, &str, Permission); 3] = [
 
 pub(crate) fn url(path: &'static str, group: &GroupId) -> Url {
     Url::new(path).with(GROUP, group)
+}
+
+/// A page of one job.
+pub(crate) fn job_url(
+    path: &'static str,
+    group: &GroupId,
+    topic: &TopicName,
+    (partition, offset): (PartitionId, Offset),
+) -> Url {
+    url(path, group).with(ADDRESS, RecordPosition { topic: topic.clone(), partition, offset })
 }
 
 pub(crate) fn id(params: &Params) -> Result<GroupId, Error> {
@@ -68,14 +87,26 @@ pub(crate) async fn load(request: &Request) -> Result<AnyGroup, Error> {
     with_timeout(request.broker.view_group(&request.context, group)).await
 }
 
+/// Fails if the requested group is a consumer group.
+pub(crate) async fn load_queue(request: &Request) -> Result<QueueGroup, Error> {
+    match load(request).await? {
+        AnyGroup::Queue(group) => Ok(group),
+        AnyGroup::Consumer(group) => Err(Error::invalid(format!(
+            "group {} is a consumer group, and only queue groups have jobs",
+            group.id
+        ))),
+    }
+}
+
 pub(crate) async fn with_timeout<T>(
     query: impl Future<Output = Result<T, groups::Error>>,
 ) -> Result<T, Error> {
     read_within(LOAD_TIMEOUT, "the group's coordinator or a partition leader", query).await
 }
 
-pub(crate) fn state(activity: Activity, is_queue: bool) -> (Tone, &'static str) {
-    match (activity, is_queue) {
+pub(crate) fn state(status: GroupStatus, is_queue: bool, now: TimestampMs) -> (Tone, &'static str) {
+    match (status.activity, is_queue) {
+        _ if status.is_failing(now) => (Tone::Danger, "Failing"),
         (Activity::Idle, false) => (Tone::Neutral, "Empty"),
         (Activity::Idle, true) => (Tone::Neutral, "Idle"),
         (Activity::Active, false) => (Tone::Good, "Stable"),
@@ -126,7 +157,10 @@ pub(crate) fn consumer_page(request: &Request, group: &Group, tab: &str, body: M
     let header = Header {
         group: &group.id,
         is_queue: false,
-        activity: Activity::of(group.state, paused_until.is_some()),
+        status: GroupStatus {
+            activity: Activity::of(group.state, paused_until.is_some()),
+            ..GroupStatus::default()
+        },
         paused_until,
         topics: group.positions.iter().map(|position| &position.topic).chain(&group.topics).collect(),
         filter: group.filter.as_deref(),
@@ -138,7 +172,7 @@ pub(crate) fn queue_page(request: &Request, group: &QueueGroup, tab: &str, body:
     let header = Header {
         group: &group.group,
         is_queue: true,
-        activity: group.status().activity,
+        status: group.status(),
         paused_until: group.paused_until(),
         topics: group.partitions.iter().map(|stats| &stats.topic).collect(),
         filter: None,
@@ -154,7 +188,7 @@ pub(crate) fn queue_page(request: &Request, group: &QueueGroup, tab: &str, body:
 struct Header<'a> {
     group: &'a GroupId,
     is_queue: bool,
-    activity: Activity,
+    status: GroupStatus,
     paused_until: Option<TimestampMs>,
     topics: BTreeSet<&'a TopicName>,
     filter: Option<&'a str>,
@@ -172,12 +206,14 @@ impl Header<'_> {
             })
             .map(|&(label, path)| (label, url(path, group), path == current))
             .collect();
-        let (tone, label) = state(self.activity, self.is_queue);
+        let (tone, label) = state(self.status, self.is_queue, request.clock.wall());
         // Live updates patch the status but not the actions, so the link that depends on the state is here.
         let status = html! {
             (ui::badge(tone, label))
             @if let Some(until) = self.paused_until {
-                span.detail { "for another " (interval(until, request.clock.wall())) }
+                span.detail {
+                    @if until >= UNTIL_RESUMED { "until it is resumed" } @else { "for another " (interval(until, request.clock.wall())) }
+                }
                 @if may(request, Permission::Alter, group) { a.button href=(url(RESUME, group)) { "Resume" } }
             }
         };
@@ -187,13 +223,18 @@ impl Header<'_> {
             @if let Some(filter) = self.filter { " · filter " code { (ui::text(filter)) } }
         };
         let actions = html! {
-            @if self.is_queue && may(request, Permission::Alter, group) { a.button href=(url(CANCEL, group)) { "Cancel records" } }
+            @if self.is_queue && may(request, Permission::Alter, group) {
+                a.button href=(url(EDIT, group)) { "Edit" }
+                a.button href=(url(CANCEL, group)) { "Cancel jobs" }
+            }
             @for (label, path, permission) in ACTIONS {
                 @if may(request, permission, group) { a.button href=(url(path, group)) { (label) } }
             }
         };
+        let (section, list) = if self.is_queue { ("Queues", QUEUES) } else { ("Groups", LIST) };
         Page::new(group.as_str(), html! { (ui::tabs("Group", &tabs)) (body) })
-            .crumb("Groups", LIST)
+            .section(list)
+            .crumb(section, list)
             .status(status)
             .summary(summary)
             .actions(actions)

@@ -1,86 +1,37 @@
-//! The first tab of a queue group: its depth, its workers and its policy.
+//! Queues: their list, the first tab of a queue group, the page of a job, and the actions that create, edit and retry.
 
 mod canary;
+mod create;
 mod depth;
+mod edit;
+mod fields;
+pub(crate) mod job;
+mod job_page;
+mod list;
+mod overview;
 mod partitions;
 mod policy;
+mod results;
+mod retry;
 
-use crate::error::Error;
-use crate::group_page::{self, DEAD_LETTERS};
-use crate::partial;
-use crate::request::Request;
-use crate::ui::{self, Tone};
-use flotilla_broker::monitor::LetterCounts;
-use flotilla_broker::queue::{QueueGroup, QueueSummary};
-use flotilla_types::plural::counted;
-use flotilla_types::{GroupId, Permission};
-use maud::{Markup, Render, html};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::route::{Route, Section};
+use crate::{group_page, ui};
 
-pub(crate) async fn body(request: &Request, group: &QueueGroup) -> Result<Markup, Error> {
-    let table = partitions::panel(request, group)?;
-    let counts = request.broker.letter_counts(&request.context).await?;
-    let known: Vec<&QueueSummary> =
-        group.partitions.iter().filter_map(|stats| stats.summary.as_ref().ok()).collect();
-    let is_partial = known.len() < group.partitions.len();
-    let content = html! {
-        @if is_partial {
-            (partial::incomplete(&counts.missing, "The counts omit the partitions that were not reported."))
-        } @else if counts.is_partial {
-            (partial::incomplete(&counts.missing, "Only the number of dead letters may be incomplete."))
-        }
-        (warnings(group, &known))
-        (ui::stats(html! { (figures(group, &known, is_partial)) (dead_letters(request, &group.group, &counts)) }))
-        (depth::panel(&group.group, &known, is_partial))
-        (table)
-        @if let Some(share) = group.settings.canary { (canary::panel(&group.group, share, &known)) }
-        (policy::panels(group, &known))
-    };
-    Ok(ui::live("queue", content))
-}
+pub(crate) use overview::body;
 
-fn figures(group: &QueueGroup, known: &[&QueueSummary], is_partial: bool) -> Markup {
-    let total = known.iter().map(|summary| summary.depth.total()).sum();
-    let oldest = known.iter().filter_map(|summary| summary.depth.oldest_age).max();
-    let workers = group.status().members;
-    let is_pulled = workers == 0 && known.iter().any(|summary| summary.is_polled);
-    let detail = if is_pulled { "connected; recently polled" } else { "connected" };
-    html! {
-        (ui::stat("Unsettled", partial::count(total, is_partial)).detail(format!("in {}", counted(known.len(), "partition"))))
-        (ui::stat("Oldest record", partial::age(oldest, is_partial)).detail("since it became due"))
-        (ui::stat("Workers", ui::number(workers)).detail(detail))
-    }
-}
-
-fn dead_letters(request: &Request, group: &GroupId, counts: &LetterCounts) -> Markup {
-    let own = || counts.queues.iter().filter(|queue| queue.group == *group);
-    let stores: BTreeMap<_, _> = own().map(|queue| (&queue.stored_in, queue.count)).collect();
-    let total: u64 = stores.values().flatten().sum();
-    let is_partial = stores.values().any(Option::is_none);
-    let value = html! { @if !is_partial && own().any(|queue| queue.is_shared) { "≤ " } (partial::count(total, is_partial)) };
-    let stat = ui::stat("Dead letters", value).tone(if total > 0 { Tone::Warning } else { Tone::Neutral });
-    if total > 0 && group_page::may(request, Permission::Read, group) {
-        return stat.detail(html! { a href=(group_page::url(DEAD_LETTERS, group)) { "Inspect" } }).render();
-    }
-    stat.render()
-}
-
-fn warnings(group: &QueueGroup, known: &[&QueueSummary]) -> Markup {
-    let dropped: u64 = known.iter().map(|summary| summary.dropped).sum();
-    let retained: u64 = known.iter().map(|summary| summary.past_retention).sum();
-    let records = |count| counted(ui::number(count), "unsettled record");
-    let errors: BTreeSet<&String> =
-        known.iter().filter_map(|summary| summary.limiter_error.as_ref()).collect();
-    let mut messages: Vec<String> = group.warnings.iter().map(|warning| warning.message.clone()).collect();
-    messages
-        .extend((dropped > 0).then(|| format!("retention_bytes or a trim has deleted {}", records(dropped))));
-    messages.extend(
-        (retained > 0).then(|| format!("the group keeps {} beyond the retention time", records(retained))),
-    );
-    messages.extend(errors.iter().map(|error| format!("the rate limiter is unavailable: {error}")));
-    if messages.is_empty() {
-        return Markup::default();
-    }
-    let list = html! { ul { @for message in &messages { li { (ui::text(message)) } } } };
-    ui::notice(Tone::Warning, &counted(messages.len(), "warning"), list)
-}
+pub(crate) const SECTION: Section = Section {
+    label: "Queues",
+    icon: ui::Icon::Queues,
+    key: 'q',
+    describes_cluster: false,
+    routes: &[
+        Route::get(group_page::QUEUES, |request| Box::pin(list::show(request))),
+        Route::get(group_page::JOB, |request| Box::pin(job_page::show(request))),
+        Route::form::<create::Create>(),
+        Route::action::<create::Create>(),
+        Route::form::<edit::Edit>(),
+        Route::action::<edit::Edit>(),
+        Route::form::<retry::Retry>(),
+        Route::action::<retry::Retry>(),
+    ],
+};

@@ -11,6 +11,8 @@ use http::{Method, StatusCode};
 /// In the order of the navigation.
 static SECTIONS: &[Section] = &[
     crate::overview::SECTION,
+    crate::queues::SECTION,
+    crate::topics::SCHEDULES_SECTION,
     crate::topics::SECTION,
     crate::groups::SECTION,
     crate::dead_letters::SECTION,

@@ -54,3 +54,11 @@ pub(crate) const SECTION: Section = Section {
         Route::action::<schedules::Change<schedules::Delete>>(),
     ],
 };
+
+pub(crate) const SCHEDULES_SECTION: Section = Section {
+    label: "Schedules",
+    icon: ui::Icon::Schedules,
+    key: 'e',
+    describes_cluster: false,
+    routes: &[Route::get(schedules::ALL, |request| Box::pin(schedules::show_all(request)))],
+};

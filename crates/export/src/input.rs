@@ -63,6 +63,34 @@ pub fn quote_value(line: &[u8]) -> Option<Vec<u8>> {
 
 /// Reads a record from a line of JSON, which may also be a dead letter as `dead-letter list` prints it.
 pub fn from_json(line: &[u8]) -> Result<(Input, ValueInfo), String> {
+    read_json(line, None)
+}
+
+/// Like [`from_json`], but also accepts the durations `delay` and `expire_after`, which start at `now`.
+pub fn from_json_at(line: &[u8], now: TimestampMs) -> Result<(Input, ValueInfo), String> {
+    read_json(line, Some(now))
+}
+
+fn resolve_durations(fields: &mut Map<String, Value>, now: TimestampMs) -> Result<(), String> {
+    for (name, absolute) in [("delay", "deliver_at_ms"), ("expire_after", "expire_at_ms")] {
+        let duration = match fields.remove(name) {
+            None | Some(Value::Null) => continue,
+            Some(Value::String(text)) => {
+                flotilla_types::duration::parse(&text).map_err(|why| format!("invalid {name}: {why}"))?
+            }
+            Some(other) => {
+                return Err(format!("{name} is {}, expected a duration such as \"5m\"", kind(&other)));
+            }
+        };
+        let time = now.saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
+        if fields.insert(absolute.to_owned(), time.into()).is_some_and(|given| !given.is_null()) {
+            return Err(format!("set only one of {name} and {absolute}"));
+        }
+    }
+    Ok(())
+}
+
+fn read_json(line: &[u8], now: Option<TimestampMs>) -> Result<(Input, ValueInfo), String> {
     let range = memchr::memmem::find(line, DECODED.as_bytes()).and_then(|_| embedded::find(line, DECODED));
     let decoded = range.clone().map(|range| line[range].to_vec());
     let shortened = range.map(|range| embedded::replace(line, range, "null"));
@@ -76,6 +104,7 @@ pub fn from_json(line: &[u8]) -> Result<(Input, ValueInfo), String> {
     };
     fields.remove(DECODED);
     fields.remove(DECODED_KEY);
+    now.map(|now| resolve_durations(&mut fields, now)).transpose()?;
     if !fields.contains_key("stored_offset") {
         return from_fields(fields).map(|(record, info)| (record, ValueInfo { decoded, ..info }));
     }

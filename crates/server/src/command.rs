@@ -12,6 +12,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use flotilla_broker::store::Identity;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{ClusterId, IS_OPTIMIZED, LevelRange};
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -261,6 +262,10 @@ fn settings(arguments: &Arguments) -> Result<(Config, Option<PathBuf>), LoadErro
             config.store.ballast_max_bytes = ByteSize(0);
             temporary = Some(directory.clone());
         }
+        // A program that reads the log may wait for one of its lines.
+        if std::io::stderr().is_terminal() && config.log.level == Config::default().log.level {
+            "warn".clone_into(&mut config.log.level);
+        }
         config = config.dev(directory);
         config.enable_dev_web();
         config.enable_dev_kafka();
@@ -367,14 +372,16 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
 fn announce(node: &Node, scheme: &str, config: &Config) {
     let addresses = &node.addresses;
     let kafka = addresses.kafka.map(|at| format!("  kafka    {at}\n")).unwrap_or_default();
-    let web = addresses.web.map(|at| format!("  web      {scheme}://{at}\n")).unwrap_or_default();
+    let note = |text| if std::io::stdout().is_terminal() { text } else { "" };
+    let (probes, api) = (note("  (metrics and probes)"), note("  (HTTP API and schema registry)"));
+    let web = addresses.web.map(|at| format!("  web      {scheme}://{at}{api}\n")).unwrap_or_default();
     let console = addresses.web.filter(|_| config.listen.console);
     let console = console
         .map(|at| format!("  console  {scheme}://{at}{}\n", flotilla_console::HOME))
         .unwrap_or_default();
     let text = format!(
         "flotilla node 1, for development: one node, replication factor 1\n  \
-         clients  {}\n{kafka}  http     {scheme}://{}\n{web}{console}  data     {}\n",
+         clients  {}\n{kafka}  http     {scheme}://{}{probes}\n{web}{console}  data     {}\n",
         addresses.client,
         addresses.http,
         config.data_dir.display()

@@ -115,7 +115,7 @@ pub async fn serve(
     let not_found = (
         StatusCode::NOT_FOUND,
         [(NodePort::HEADER, identity.to_string())],
-        "this port serves /healthz, /readyz and /metrics; the schema registry is on listen.web\n",
+        "this port serves /healthz, /readyz and /metrics; the HTTP API, the console and the schema registry are on listen.web\n",
     );
     let router = pages.router().fallback(move || std::future::ready(not_found.clone()));
     listener::serve(vec![socket], Http1 { router, identity }, settings, phases, unregistered, clock).await;

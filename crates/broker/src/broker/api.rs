@@ -36,6 +36,7 @@ mod traces;
 mod transactions;
 mod visibility;
 mod warnings;
+mod whole_queues;
 
 pub use groups::{AnyGroup, GroupList, GroupType, ListedGroup};
 pub use kafka::{CoordinatorKey, KafkaMetadata};
@@ -47,6 +48,7 @@ pub(super) use record_warnings::KnownGroups;
 pub use records::Fetched;
 pub(super) use records::fetched_bytes;
 pub use warnings::TopicUsage;
+pub use whole_queues::{DeletedQueue, ListQueues};
 
 #[cfg(any(test, feature = "testing"))]
 pub(super) const OPERATIONS: &[&[super::gate::probe::Declaration]] = &[

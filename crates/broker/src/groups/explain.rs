@@ -62,6 +62,8 @@ pub mod cause {
     pub const TENANT_LIMIT: &str = "TENANT_LIMIT";
     /// Workers have paused tenants whose jobs keep failing.
     pub const TENANT_FAILING: &str = "TENANT_FAILING";
+    /// The latest attempts of a queue group have all failed.
+    pub const FAILING: &str = "FAILING";
     /// A job that has crashed workers is delivered alone.
     pub const ISOLATED: &str = "ISOLATED";
     /// A limit keeps records from overtaking those of another priority, tenant or key.
@@ -241,9 +243,10 @@ impl GroupCoordinator {
             if position.lag.is_some_and(|lag| lag > 0) && waits > SILENCE_MS && silent > SILENCE_MS {
                 let lag = position.lag.unwrap_or(0);
                 let detail = format!(
-                    "member {owner} owns it and {} waiting, but no offset was \
-                        committed recently",
-                    records_are(lag)
+                    "member {owner} owns it and {} waiting, but no offset was committed recently; the partition receives \
+                     {:.1}/s, and the member is slow or stuck",
+                    records_are(lag),
+                    lag as f64 * 1000.0 / waits as f64
                 );
                 let since = Some(now.saturating_sub(silent));
                 findings.push(Finding {

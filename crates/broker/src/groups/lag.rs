@@ -128,7 +128,11 @@ impl GroupCoordinator {
                         state(group.state()),
                         group.paused_until().is_some_and(|until| until > now),
                     );
-                    let status = Some(GroupStatus { activity, members: group.member_count() as u64 });
+                    let status = Some(GroupStatus {
+                        activity,
+                        members: group.member_count() as u64,
+                        ..GroupStatus::default()
+                    });
                     GroupOffsets { group: name.clone(), offsets, status }
                 });
                 groups.collect::<Vec<_>>()

@@ -1,6 +1,8 @@
 //! The state of a group of either type, as dashboards show it.
 
 use super::GroupState;
+use super::streak::Streak;
+use flotilla_types::TimestampMs;
 use serde::{Deserialize, Serialize};
 
 /// Whether a group is consuming. If several variants apply, the last one is reported.
@@ -36,17 +38,33 @@ pub struct GroupStatus {
     pub activity: Activity,
     /// Its members, or the largest number of workers that have a stream to one partition.
     pub members: u64,
+    /// The latest results of a queue group.
+    #[serde(default, skip_serializing_if = "is_empty")]
+    pub streak: Streak,
+}
+
+fn is_empty(streak: &Streak) -> bool {
+    *streak == Streak::default()
 }
 
 impl GroupStatus {
     /// The status of a queue group in one partition. Workers that pull have no stream, and only set `is_used`.
-    pub(crate) const fn of_queue(workers: u64, is_used: bool, is_paused: bool) -> Self {
+    pub(crate) const fn of_queue(workers: u64, is_used: bool, is_paused: bool, streak: Streak) -> Self {
         let state = if workers > 0 || is_used { GroupState::Stable } else { GroupState::Empty };
-        Self { activity: Activity::of(state, is_paused), members: workers }
+        Self { activity: Activity::of(state, is_paused), members: workers, streak }
     }
 
     /// Combines two partitions of a queue group.
     pub(crate) fn merge(self, other: Self) -> Self {
-        Self { activity: self.activity.max(other.activity), members: self.members.max(other.members) }
+        Self {
+            activity: self.activity.max(other.activity),
+            members: self.members.max(other.members),
+            streak: self.streak.merge(other.streak),
+        }
+    }
+
+    /// Whether the attempts of a queue group fail, unless it is paused.
+    pub fn is_failing(&self, now: TimestampMs) -> bool {
+        self.activity != Activity::Paused && self.streak.is_failing(now)
     }
 }

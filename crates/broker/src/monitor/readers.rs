@@ -44,20 +44,25 @@ pub(crate) struct ReaderReport {
 
 impl Monitor {
     pub async fn topic_readers(&self) -> TopicReaders {
-        let routes = self.routes();
-        let shards: Vec<ShardId> = routes.coordinators.iter().map(|route| route.shard).collect();
-        let consumers = self.gather_all(self, NODE_TIMEOUT, GetReaderReport { coordinators: shards.clone() });
-        let (consumers, (queues, without_queues)) =
-            futures::future::join(consumers, self.load_queues(None)).await;
-        let (reports, mut missing) = consumers.partial();
-        missing.extend(without_queues);
+        let (mut readers, (queues, missing)) =
+            futures::future::join(self.consumer_readers(), self.load_queues(None)).await;
+        readers.missing.extend(missing);
+        readers.is_partial |= queues.partitions < self.routes().partition_count();
+        for (group, topic, stored_in) in queues.sources {
+            readers.topics.entry(topic).or_default().entry(group).or_insert(ReaderType::Queue(stored_in));
+        }
+        readers
+    }
+
+    /// Only the consumer groups.
+    pub async fn consumer_readers(&self) -> TopicReaders {
+        let shards: Vec<ShardId> = self.routes().coordinators.iter().map(|route| route.shard).collect();
+        let request = GetReaderReport { coordinators: shards.clone() };
+        let (reports, missing) = self.gather_all(self, NODE_TIMEOUT, request).await.partial();
         let coordinators: BTreeMap<_, _> =
             reports.into_values().flat_map(|report| report.coordinators).collect();
-        let is_partial = coordinators.len() < shards.len() || queues.partitions < routes.partition_count();
+        let is_partial = coordinators.len() < shards.len();
         let mut topics: BTreeMap<TopicName, BTreeMap<GroupId, ReaderType>> = BTreeMap::new();
-        for (group, topic, stored_in) in queues.sources {
-            topics.entry(topic).or_default().insert(group, ReaderType::Queue(stored_in));
-        }
         for (group, filter, names) in coordinators.into_values().flatten() {
             for topic in names {
                 topics.entry(topic).or_default().insert(group.clone(), ReaderType::Consumer(filter.clone()));

@@ -12,5 +12,6 @@ pub(super) mod format;
 pub(crate) mod inherit;
 pub(crate) mod list;
 pub(super) mod replay;
+mod retry;
 pub(crate) mod settle;
 mod store;

@@ -11,6 +11,7 @@
 
 mod aborted;
 mod age;
+pub(super) mod states;
 
 use super::QueueManager;
 use super::partition::{QueuePartition, read_queue};

@@ -16,6 +16,7 @@ pub(crate) mod sync;
 use super::log::LogReader;
 use super::partition::counters::Counters;
 use super::partition::limiter::Bucket;
+use super::partition::results::ResultTable;
 use super::partition::{QueuePartition, TopicPartition, refused};
 use super::types::error::Error;
 use super::types::request::ReleaseUnsent;
@@ -86,6 +87,7 @@ pub(crate) struct Local {
     /// When the tenants of each group were last found to wait in equally many partitions.
     pub(super) even_groups: Mutex<BTreeMap<GroupId, Monotonic>>,
     pub(super) counters: Counters,
+    pub results: ResultTable,
     pub(super) suspensions: Suspensions,
 }
 

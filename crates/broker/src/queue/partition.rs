@@ -1,5 +1,6 @@
 //! The leader's state of one queue group in one partition, and the proposals that change the replicated state.
 
+mod attempts;
 pub(super) mod backlog;
 pub(super) mod counters;
 pub(super) mod history;
@@ -8,6 +9,7 @@ pub(super) mod limiter;
 pub(super) mod outbox;
 pub(super) mod outcomes;
 pub(super) mod release;
+pub(super) mod results;
 pub(super) mod watch;
 
 use super::log::LogReader;
@@ -64,6 +66,7 @@ pub(super) struct Environment {
     pub clock: Arc<dyn Clock>,
     pub log: Arc<LogReader>,
     pub counters: GroupCounters,
+    pub results: results::SharedResults,
     /// Wakes the maintenance task.
     pub maintenance: Arc<Notify>,
     /// The requests that the maintenance task has yet to send.
@@ -123,6 +126,7 @@ pub(crate) struct QueuePartition {
     pub(super) term: Term,
     pub(super) created: LogIndex,
     pub(super) table: Mutex<Table>,
+    pub(super) attempts: Mutex<attempts::Attempts>,
     /// Locked after the table.
     pub(super) backlog: Mutex<Backlog>,
     /// Held during a delivery, so that no record has two delivery ids, and while jobs enter or leave the table.
@@ -191,6 +195,7 @@ impl QueuePartition {
             delivery_lock: tokio::sync::Mutex::default(),
             outbox: Mutex::default(),
             history: Mutex::default(),
+            attempts: Mutex::default(),
             outcomes: Mutex::default(),
             permits: Default::default(),
             delivered_to: AtomicU64::new(0),
@@ -430,6 +435,7 @@ impl QueuePartition {
             }
         }
         drop(history);
+        self.record_attempts(settlements, settled, now);
         let (mut behind, mut pending) = (Vec::new(), Vec::new());
         let mut table = self.table.lock();
         self.count_outcomes(&table, settlements, settled, now);

@@ -37,6 +37,7 @@ mod sweeps;
 mod transactions;
 mod unique;
 mod waiting;
+mod whole;
 mod workers;
 
 use super::*;

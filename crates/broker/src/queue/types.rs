@@ -9,3 +9,4 @@ pub(super) mod names;
 pub(super) mod obstacle;
 pub(super) mod request;
 pub(super) mod run;
+pub(super) mod stack;

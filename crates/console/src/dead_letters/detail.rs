@@ -3,7 +3,7 @@
 use super::selection::{self, LETTER, Selection};
 use super::{cause, index};
 use crate::error::{Error, timeout_marker};
-use crate::group_page::DEAD_LETTERS;
+use crate::group_page::{self, DEAD_LETTERS, JOB};
 use crate::record_view::{self, ValueView};
 use crate::request::Request;
 use crate::response::Response;
@@ -28,6 +28,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         .ok_or_else(|| selection.not_found())?;
     let original = read_original(request, &letter).await.map_err(Error::for_read);
     let (status, footer) = (cause::badge(&letter), ui::command(&selection.command("show", &[])));
+    let summary = html! { "Job " (job_link(request, &letter)) };
     let trace = trace_link::button(trace_link::of_letter(request, &letter));
     let render = move |converter: &Converter| {
         let copy = Record { schema_id: letter.schema_id, ..Record::parse(&letter.record, letter.timestamp) };
@@ -49,6 +50,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         .crumb("Dead letters", index::PATH)
         .crumb(selection.group.as_str(), &selection.queue_url(DEAD_LETTERS).to_string())
         .status(status)
+        .summary(summary)
         .actions(html! { (trace) (selection.actions(request)) });
     Ok(page.into())
 }
@@ -63,13 +65,25 @@ async fn read_original(request: &Request, letter: &DeadLetter) -> Result<Record,
     Ok(request.broker.read_record(&request.context, &letter.topic, letter.partition, letter.offset).await?.0)
 }
 
+/// The job's address. It links to the job's page, unless the topic was deleted.
+pub(super) fn job_link(request: &Request, letter: &DeadLetter) -> Markup {
+    let DeadLetter { topic, partition, offset, group, .. } = letter;
+    let exists =
+        request.broker.topic_route(&request.context, topic).is_ok_and(|route| route.id == letter.topic_id);
+    let address = format!("{topic}/{partition}@{offset}");
+    html! {
+        @if exists { a href=(group_page::job_url(JOB, group, topic, (*partition, *offset))) { (address) } } @else { (address) }
+    }
+}
+
 fn content(letter: &DeadLetter, value: Markup, metadata: Markup, record: &Record) -> Markup {
     let reason = html! {
         @if letter.reason.is_empty() { p.muted { "No reason was reported." } } @else { (ui::code("Reason", &letter.reason)) }
+        @if !letter.stack.is_empty() { (ui::code("Stack", &letter.stack)) }
     };
     html! {
         div.record-layout {
-            div.stack { (ui::panel("Cause", reason).note(cause::explanation(letter))) (value) }
+            div.stack { (ui::panel("Cause", html! { div.stack { (reason) } }).note(cause::explanation(letter))) (value) }
             div.stack {
                 (ui::panel("History", history(letter)).note("UTC"))
                 (ui::panel("Metadata", metadata))

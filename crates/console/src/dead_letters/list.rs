@@ -20,14 +20,13 @@ use std::collections::BTreeMap;
 
 /// The stored offset at which the page starts.
 const FROM: &str = "from";
-const COLUMNS: [Column; 9] = [
+const COLUMNS: [Column; 8] = [
     Column::number("Letter"),
     Column::text("Cause"),
     Column::text("Reason"),
     Column::text("Key"),
     Column::number("Attempts"),
-    Column::number("Partition"),
-    Column::number("Offset"),
+    Column::text("Job"),
     Column::number("Dead-lettered"),
     Column::number("Trace"),
 ];
@@ -159,8 +158,7 @@ fn row(request: &Request, selection: &Selection, letter: &DeadLetter, now: Times
             }
             td.record-key { @if letter.is_copy { (record_view::preview(key)) } @else { (ui::tag("no copy")) } }
             td.number { (letter.attempts) }
-            td.number.muted { (letter.partition.get()) }
-            td.number.muted { (letter.offset.get()) }
+            td { (detail::job_link(request, letter)) }
             td.number.muted { (group_page::interval(letter.at, now)) " ago" }
             (trace_link::cell(trace_link::of_letter(request, letter), !letter.trace_id.is_empty()))
         }

@@ -1,4 +1,4 @@
-//! The action that cancels records of a queue group.
+//! The action that cancels jobs of a queue group.
 
 use super::selector;
 use crate::action::{Action, Outcome};
@@ -12,20 +12,20 @@ use flotilla_broker::queue::{CancelPage, Cancelled, JobSelection};
 use flotilla_types::plural::counted;
 use maud::{Markup, html};
 
-const NO_MATCH: &str = "No unsettled record matches";
+const NO_MATCH: &str = "No unsettled job matches";
 
 pub(super) struct CancelRecords(JobSelection);
 
 impl Action for CancelRecords {
     const PATH: &'static str = group_page::CANCEL;
-    const TITLE: &'static str = "Cancel records";
+    const TITLE: &'static str = "Cancel jobs";
     const TARGET: &'static [&'static str] = &[GROUP];
     const IS_DESTRUCTIVE: bool = true;
 
     async fn fields(request: &Request) -> Result<Option<Markup>, Error> {
         let fields = selector::action_fields(request).await?;
         Ok(Some(html! {
-            p { "Select records in one of four ways. The group settles them without a delivery or a dead letter." }
+            p { "Select jobs in one of four ways. The group settles them without a delivery or a dead letter." }
             div.fields { (fields) }
         }))
     }
@@ -50,7 +50,7 @@ impl Action for CancelRecords {
         let found = self.all_pages(request, true).await?;
         Ok(html! {
             @if found.counts == Cancelled::default() { p { (NO_MATCH) "." } }
-            @else { p { "This cancels " (counted(ui::number(found.counts.cancelled), "record")) ", and any that match by then." } }
+            @else { p { "This cancels " (counted(ui::number(found.counts.cancelled), "job")) ", and any that match by then." } }
             @for warning in warnings(&found) { p { (warning) } }
         })
     }
@@ -58,7 +58,7 @@ impl Action for CancelRecords {
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
         let found = self.all_pages(request, false).await?;
         let message =
-            format!("Cancelled {} of group {}", counted(found.counts.cancelled, "record"), self.0.group);
+            format!("Cancelled {} of group {}", counted(found.counts.cancelled, "job"), self.0.group);
         let no_match = (found.counts == Cancelled::default()).then(|| NO_MATCH.to_owned());
         Ok(Outcome {
             message,
@@ -92,7 +92,7 @@ fn warnings(found: &CancelPage) -> impl Iterator<Item = String> + use<> {
         (found.counts.archiving, "on the way to the dead letters", false),
     ];
     reasons.into_iter().filter(|(count, ..)| *count > 0).map(|(count, reason, is_covered)| {
-        let records = counted(count, "record");
+        let records = counted(count, "job");
         if is_covered {
             format!("{records} {reason} may still finish, but will not be delivered again.")
         } else {

@@ -78,6 +78,10 @@ fn advice(name: &str) -> (Tone, &'static str) {
     match name {
         cause::NO_LEADER => (Danger, "Check the cluster's health, and start the nodes that are offline."),
         cause::MAX_BACKLOG => (Danger, "Add consumers, seek forward, or raise the topic's max_backlog."),
+        cause::FAILING => (
+            Danger,
+            "Read the errors on the tab Queue. Pause the queue to save attempts while you fix their cause.",
+        ),
         cause::NO_MEMBERS => (Warning, "Start a consumer or worker, or delete the group if it is unused."),
         cause::NOT_SUBSCRIBED => {
             (Warning, "Start a consumer or worker for this topic, if the group still needs it.")

@@ -2,34 +2,39 @@
 
 use super::selector::{self, OFFSET};
 use crate::error::{Error, read_within};
-use crate::group_page::{self, CANCEL, GROUP, JOBS, LOAD_TIMEOUT, RESCHEDULE};
+use crate::group_page::{self, CANCEL, GROUP, JOB, JOBS, LOAD_TIMEOUT, RESCHEDULE, RETRY};
 use crate::params::Params;
+use crate::queues::job::{UNSETTLED, appearance, error_preview, relative};
 use crate::request::Request;
 use crate::response::Response;
-use crate::topic_page::{self, RECORD, TOPIC};
-use crate::ui::{self, Column, Tone};
+use crate::topic_page::{self, TOPIC};
+use crate::ui::{self, Column};
 use crate::url::Url;
 use crate::{record_view, trace_link};
 use flotilla_broker::queue::{Job, JobPage, JobState, ListJobs};
 use flotilla_input::trace_target::RecordPosition;
 use flotilla_types::plural::counted;
-use flotilla_types::{GroupId, Permission, TimestampMs, TopicName, shell};
+use flotilla_types::{GroupId, Permission, TopicName, shell};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
 const STATE: &str = "state";
 /// The broker's page token.
 const FROM: &str = "from";
-const UNSETTLED: [JobState; 4] =
-    [JobState::Waiting, JobState::Delayed, JobState::Running, JobState::Retrying];
+/// The default without a selector. Finished jobs are the oldest, and would fill the first pages.
+const OPEN: [JobState; 5] =
+    [JobState::Waiting, JobState::Delayed, JobState::Running, JobState::Retrying, JobState::Dead];
+/// The start of a worker's name that a row shows. Most names are UUIDs.
+const WORKER_BYTES: usize = 8;
 /// The number of empty pages after which the user must continue the search.
 const EMPTY_PAGES_MAX: usize = 8;
-const COLUMNS: [Column; 9] = [
-    Column::text("Position"),
+const COLUMNS: [Column; 10] = [
+    Column::text("Job"),
     Column::text("State"),
     Column::text("Key"),
     Column::number("Attempts"),
     Column::text("Last error"),
+    Column::text("Sent"),
     Column::text("Due"),
     Column::text("Worker"),
     Column::number("Trace"),
@@ -44,7 +49,7 @@ struct Listing<'a> {
 }
 
 pub(super) async fn show(request: &Request) -> Result<Response, Error> {
-    let group = selector::load_group(request).await?;
+    let group = group_page::load_queue(request).await?;
     let mut topics: BTreeSet<TopicName> = group.partitions.iter().map(|stats| stats.topic.clone()).collect();
     let readable = topics.iter().find(|topic| topic_page::may(request, Permission::Read, topic));
     let topic = request.params.optional_with(TOPIC, TopicName::new)?.or(readable.or(topics.first()).cloned());
@@ -81,7 +86,8 @@ impl Listing<'_> {
     fn toolbar(&self, topics: &BTreeSet<TopicName>) -> Markup {
         let params = &self.request.params;
         let topics: Vec<_> = topics.iter().map(|topic| (topic.as_str(), topic.as_str())).collect();
-        let mut states = vec![("", "All"), ("unsettled", "Unsettled")];
+        let mut states =
+            vec![("", "Unsettled or dead, unless searched"), ("all", "All"), ("unsettled", "Unsettled")];
         states.extend(JobState::NAMES.map(|(state, name)| (name, appearance(state).1)));
         ui::toolbar(
             JOBS,
@@ -127,6 +133,8 @@ impl Listing<'_> {
     fn row(&self, job: &Job) -> Markup {
         let (partition, offset, now) = (job.partition, job.offset, self.request.clock.wall());
         let (position, (tone, label)) = (format!("{partition}:{offset}"), appearance(job.state));
+        let job_url = |path| group_page::job_url(path, self.group, self.topic, (partition, offset));
+        let address = format!("{}/{partition}@{offset}", self.topic);
         let is_stored = job.enqueued.is_some();
         let trace = (is_stored && trace_link::is_allowed(self.request)).then(|| {
             trace_link::url(RecordPosition { topic: self.topic.clone(), partition, offset })
@@ -134,15 +142,11 @@ impl Listing<'_> {
         });
         let text = |text: &str| if text.is_empty() { ui::missing() } else { ui::text(text) };
         let action = |name: &str, path: &'static str| {
-            html! { a href=(self.url(path).with(OFFSET, &position)) aria-label={ (name) " job " (position) } { (name) } }
+            html! { a href=(self.url(path).with(OFFSET, &position)) aria-label={ (name) " job " (address) } { (name) } }
         };
         html! {
             tr data-key=(position) {
-                th scope="row" {
-                    @if is_stored && job.state != JobState::Uncommitted {
-                        a href=(topic_page::record_url(RECORD, self.topic, partition, offset)) { (position) }
-                    } @else { (position) }
-                }
+                th scope="row" { a href=(job_url(JOB)) { (address) } }
                 td {
                     (ui::badge(tone, label))
                     @if job.cancel_requested { div.detail { "cancellation requested" } }
@@ -152,15 +156,18 @@ impl Listing<'_> {
                     @if !job.message_id.is_empty() { div.detail { "ID " (record_view::preview(Some(job.message_id.as_bytes()))) } }
                 }
                 td.number { @if job.attempts > 0 { (job.attempts) } @else { (ui::missing()) } }
-                td.wrap[!job.last_error.is_empty()] { (text(&job.last_error)) }
+                td.record-value { (error_preview(&job.last_error)) }
+                td { @if let Some(sent) = job.enqueued { (relative(sent, now)) } @else { (ui::missing()) } }
                 td { @if let Some(due) = job.due { (relative(due, now)) } @else { (ui::missing()) } }
-                td {
-                    (text(&job.worker))
-                    @if let Some(end) = job.lease_expires { div.detail { "lease ends " (relative(end, now)) } }
+                td title=(ui::plain(&job.worker)) {
+                    (text(&job.worker[..job.worker.floor_char_boundary(WORKER_BYTES)])) @if job.worker.len() > WORKER_BYTES { "…" }
                 }
                 (trace_link::cell(trace, !job.trace_id.is_empty()))
                 @if self.may_change {
-                    td { div.inline {
+                    td.job-actions { div.inline {
+                        @if job.state == JobState::Dead {
+                            a href=(job_url(RETRY)) aria-label={ "Retry job " (address) } { "Retry" }
+                        }
                         @if UNSETTLED.contains(&job.state) && !job.cancel_requested {
                             (action("Cancel", CANCEL))
                             @if job.state != JobState::Running { (action("Reschedule", RESCHEDULE)) }
@@ -176,33 +183,12 @@ fn parse(params: &Params) -> Result<ListJobs, Error> {
     let names = JobState::NAMES;
     let mut choices: Vec<(&str, &[JobState])> = vec![("all", &[][..]), ("unsettled", &UNSETTLED[..])];
     choices.extend(names.iter().map(|(state, name)| (*name, std::slice::from_ref(state))));
+    let (selector, states) = (selector::parse(params)?, params.choice(STATE, &choices)?);
+    let is_default = selector.is_none() && params.text(STATE).is_none();
     Ok(ListJobs {
-        selector: selector::parse(params)?,
-        states: params.choice(STATE, &choices)?.to_vec(),
+        selector,
+        states: if is_default { &OPEN[..] } else { states }.to_vec(),
         page_size: 0,
         page_token: params.text(FROM).unwrap_or_default().to_owned(),
     })
-}
-
-fn relative(time: TimestampMs, now: TimestampMs) -> Markup {
-    let interval = group_page::interval(time, now);
-    html! { @if time > now { "in " (interval) } @else { (interval) " ago" } }
-}
-
-const fn appearance(state: JobState) -> (Tone, &'static str) {
-    match state {
-        JobState::Waiting => (Tone::Neutral, "Waiting"),
-        JobState::Delayed => (Tone::Neutral, "Delayed"),
-        JobState::Running => (Tone::Info, "Running"),
-        JobState::Retrying => (Tone::Warning, "Retrying"),
-        JobState::Dead => (Tone::Danger, "Dead"),
-        JobState::Cancelled => (Tone::Neutral, "Cancelled"),
-        JobState::Finished => (Tone::Good, "Finished"),
-        JobState::Expired => (Tone::Warning, "Expired"),
-        JobState::Skipped => (Tone::Neutral, "Skipped"),
-        JobState::Settled => (Tone::Neutral, "Settled"),
-        JobState::Uncommitted => (Tone::Neutral, "Uncommitted"),
-        JobState::Deleted => (Tone::Neutral, "Deleted"),
-        JobState::Unknown => (Tone::Neutral, "Unknown"),
-    }
 }

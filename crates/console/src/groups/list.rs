@@ -9,7 +9,7 @@ use crate::response::Response;
 use crate::topic_page::{self, TOPIC};
 use crate::ui::{self, Column, Page, Tone};
 use flotilla_broker::monitor::{Activity, GroupLag, GroupLags};
-use flotilla_types::{TopicName, shell};
+use flotilla_types::{TimestampMs, TopicName, shell};
 use maud::{Markup, Render, html};
 
 const TYPE: &str = "type";
@@ -50,9 +50,9 @@ fn activity(lag: &GroupLag) -> Option<Activity> {
     lag.status.map(|status| status.activity)
 }
 
-fn state(lag: &GroupLag) -> (Tone, &'static str) {
-    activity(lag).map_or((Tone::Neutral, "Node needs an upgrade"), |activity| {
-        group_page::state(activity, lag.is_queue)
+fn state(lag: &GroupLag, now: TimestampMs) -> (Tone, &'static str) {
+    lag.status.map_or((Tone::Neutral, "Node needs an upgrade"), |status| {
+        group_page::state(status, lag.is_queue, now)
     })
 }
 
@@ -77,8 +77,9 @@ fn panel(
     topic: Option<&TopicName>,
 ) -> Result<Markup, Error> {
     let is_queue = request.params.choice(TYPE, &TYPES.map(|(name, _, is_queue)| (name, is_queue)))?;
+    let now = request.clock.wall();
     let matching = lags.groups.iter().filter(|lag| {
-        is_queue.is_none_or(|is_queue| is_queue == lag.is_queue) && listing.matches(|| search_text(lag))
+        is_queue.is_none_or(|is_queue| is_queue == lag.is_queue) && listing.matches(|| search_text(lag, now))
     });
     let (shown, pagination) = listing.page(matching.collect());
     let most = shown.iter().map(|lag| lag.records).max().unwrap_or(0);
@@ -97,7 +98,7 @@ fn panel(
         }
         @if !shown.is_empty() {
             (ui::table("Groups", &columns, html! { @for lag in shown {
-                (row(lag, most, group_page::topic_links(request, lag.topics.iter())))
+                (row(lag, most, now, group_page::topic_links(request, lag.topics.iter())))
             } }))
         } @else if !lags.groups.is_empty() {
             (ui::empty("No matching groups", "Change the search or the type."))
@@ -116,14 +117,14 @@ fn panel(
         .render())
 }
 
-fn search_text(lag: &GroupLag) -> String {
+fn search_text(lag: &GroupLag, now: TimestampMs) -> String {
     let words: Vec<&str> =
-        lag.topics.iter().map(TopicName::as_str).chain([lag.group.as_str(), state(lag).1]).collect();
+        lag.topics.iter().map(TopicName::as_str).chain([lag.group.as_str(), state(lag, now).1]).collect();
     words.join(" ")
 }
 
-fn row(lag: &GroupLag, most: u64, topics: impl Render) -> Markup {
-    let (tone, label) = state(lag);
+fn row(lag: &GroupLag, most: u64, now: TimestampMs, topics: impl Render) -> Markup {
+    let (tone, label) = state(lag, now);
     let (share, records) = (lag.records as f64 / most as f64, partial::count(lag.records, lag.is_partial));
     html! {
         tr data-key=(lag.group.as_str()) {
@@ -155,7 +156,7 @@ mod tests {
             age: None,
             is_partial: false,
         };
-        let html = row(&lag, lag.records, "").into_string();
+        let html = row(&lag, lag.records, 0, "").into_string();
         assert!(html.contains("Node needs an upgrade") && html.contains("1,200"), "{html}");
         assert!(!html.contains(">0<"), "the number of members is unknown: {html}");
     }

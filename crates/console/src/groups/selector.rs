@@ -3,15 +3,15 @@
 use crate::error::Error;
 use crate::group_page::{self, JOBS};
 use crate::params::Params;
+use crate::queues::job;
 use crate::request::Request;
 use crate::topic_page::TOPIC;
 use crate::ui;
 use crate::url::Url;
-use flotilla_broker::AnyGroup;
-use flotilla_broker::queue::{JobSelection, JobSelector, QueueGroup};
+use flotilla_broker::queue::{JobSelection, JobSelector};
 use flotilla_filter::Filter;
 use flotilla_input::position::partition_offset;
-use flotilla_types::{TopicName, shell};
+use flotilla_types::{Offset, PartitionId, TopicName, shell};
 use maud::{Markup, html};
 
 const KEY: &str = "key";
@@ -24,18 +24,8 @@ const FIELDS: [(&str, &str, &str); 4] = [
     (KEY, "Key", ""),
     (MESSAGE_ID, "Message ID", ""),
     (FILTER, "Filter", "headers.tenant == \"acme\""),
-    (OFFSET, "Position", "partition:offset"),
+    (OFFSET, "Position", "topic/0@3 or 0:3"),
 ];
-
-pub(super) async fn load_group(request: &Request) -> Result<QueueGroup, Error> {
-    match group_page::load(request).await? {
-        AnyGroup::Queue(group) => Ok(group),
-        AnyGroup::Consumer(group) => Err(Error::invalid(format!(
-            "group {} is a consumer group, and only queue groups have jobs",
-            group.id
-        ))),
-    }
-}
 
 pub(super) fn fields(params: &Params) -> Markup {
     html! {
@@ -47,7 +37,7 @@ pub(super) fn fields(params: &Params) -> Markup {
 
 /// The fields of an action, which include the topic.
 pub(super) async fn action_fields(request: &Request) -> Result<Markup, Error> {
-    let group = load_group(request).await?;
+    let group = group_page::load_queue(request).await?;
     let topic = request.params.text(TOPIC).or_else(|| Some(group.partitions.first()?.topic.as_str()));
     let leases = [("keep", "Keep their leases"), ("revoke", "Revoke their leases")];
     Ok(html! {
@@ -62,11 +52,25 @@ pub(super) fn parse(params: &Params) -> Result<Option<JobSelector>, Error> {
         params.text(KEY).map(|key| JobSelector::Key(key.into())),
         params.text(MESSAGE_ID).map(|id| JobSelector::MessageId(id.to_owned())),
         params.optional_with(FILTER, Filter::parse)?.map(JobSelector::Filter),
-        params.optional_with(OFFSET, partition_offset)?.map(|at| JobSelector::Offsets(vec![at])),
+        params
+            .optional_with(OFFSET, |text| position(text, params.text(TOPIC)))?
+            .map(|at| JobSelector::Offsets(vec![at])),
     ];
     let mut given = given.into_iter().flatten();
     let first = given.next();
     given.next().map_or(Ok(first), |_| Err(ambiguous()))
+}
+
+/// Reads `emails/0@3` or `0:3`.
+fn position(text: &str, topic: Option<&str>) -> Result<(PartitionId, Offset), String> {
+    if !text.contains('/') {
+        return partition_offset(text);
+    }
+    let address = job::parse_address(text)?;
+    match topic.filter(|topic| *topic != address.topic.as_str()) {
+        Some(topic) => Err(format!("expected a job of topic {topic}")),
+        None => Ok((address.partition, address.offset)),
+    }
 }
 
 pub(super) fn parse_selection(params: &Params) -> Result<JobSelection, Error> {

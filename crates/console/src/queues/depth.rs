@@ -1,7 +1,7 @@
-//! Unsettled records by state, as a stacked bar.
+//! Unsettled jobs by state, as a stacked bar.
 
 use crate::{partial, ui};
-use flotilla_broker::queue::{Depth, QueueSummary};
+use flotilla_broker::queue::QueueSummary;
 use flotilla_types::plural::counted;
 use flotilla_types::{GroupId, shell};
 use maud::{Markup, Render, html};
@@ -9,24 +9,25 @@ use std::collections::BTreeSet;
 
 /// Each state's label, CSS class and description.
 pub(super) const STATES: [(&str, &str, &str); 6] = [
-    ("Available", "depth-available", "Ready for delivery"),
-    ("Acquired", "depth-acquired", "Leased to a worker"),
-    ("Delayed", "depth-delayed", "Scheduled or in backoff"),
-    ("Blocked", "depth-blocked", "Behind the same key"),
-    ("In transaction", "depth-transaction", "Awaiting a commit"),
-    ("Archiving", "depth-archiving", "Being dead-lettered"),
+    ("Waiting", "depth-waiting", "Due for their first attempt"),
+    ("Running", "depth-running", "Held by a worker"),
+    ("Retrying", "depth-retrying", "Failed, with attempts left"),
+    ("Delayed", "depth-delayed", "Due later"),
+    ("Uncommitted", "depth-transaction", "Behind an open transaction"),
+    ("Dead", "depth-dying", "Without a dead letter yet"),
 ];
 /// The minimum width of a segment in percent, so that a few records are visible next to millions.
 const SEGMENT_MIN: f64 = 0.8;
 
 /// In the order of [`STATES`].
-pub(super) fn by_state(depth: &Depth) -> [u64; 6] {
-    [depth.available, depth.acquired, depth.delayed, depth.blocked, depth.in_transaction, depth.archiving]
+pub(super) fn by_state(summary: &QueueSummary) -> [u64; 6] {
+    let jobs = summary.jobs();
+    [jobs.waiting, jobs.running, jobs.retrying, jobs.delayed, jobs.uncommitted, jobs.dying]
 }
 
 pub(super) fn panel(group: &GroupId, known: &[&QueueSummary], is_partial: bool) -> Markup {
     let counts: [u64; 6] =
-        std::array::from_fn(|state| known.iter().map(|summary| by_state(&summary.depth)[state]).sum());
+        std::array::from_fn(|state| known.iter().map(|summary| by_state(summary)[state]).sum());
     let body = html! {
         (bar(counts, counts.iter().sum()))
         dl.depth-legend {
@@ -70,6 +71,7 @@ fn segments(counts: [u64; 6], scale: u64) -> [(f64, f64); 6] {
 
 fn notes(known: &[&QueueSummary]) -> Markup {
     let unscanned: u64 = known.iter().map(|summary| summary.depth.unscanned).sum();
+    let blocked: u64 = known.iter().map(|summary| summary.depth.blocked).sum();
     let settling = known.iter().filter_map(|summary| Some(&summary.pending_commit.as_ref()?.1));
     let producing = known.iter().filter_map(|summary| summary.transaction.as_ref());
     let transactions: BTreeSet<&str> = producing.chain(settling).map(|open| open.id.as_str()).collect();
@@ -80,6 +82,7 @@ fn notes(known: &[&QueueSummary]) -> Markup {
                 @if transactions.len() > 1 { " and " (transactions.len() - 1) " more" }
             }
         }
+        @if blocked > 0 { p.detail { "Behind an earlier job with the same key: " (counted(ui::number(blocked), "job")) } }
         @if unscanned > 0 {
             p.detail { "The counts are approximate: " (counted(ui::number(unscanned), "unscanned record")) " may be in another state." }
         }

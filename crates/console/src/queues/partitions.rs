@@ -16,18 +16,18 @@ const KEYS: [SortKey<PartitionStats>; 3] = [
     ("age", |a, b| depth(a).oldest_age.cmp(&depth(b).oldest_age)),
 ];
 /// The states after these get a column only while they have records.
-const COMMON_STATES: usize = 3;
+const COMMON_STATES: usize = 4;
 
 pub(super) fn panel(request: &Request, group: &QueueGroup) -> Result<Markup, Error> {
     let listing = Listing::new(request, &KEYS)?;
     let (shown, pagination) = listing.page(group.partitions.iter().collect());
     let scale = group.partitions.iter().map(|stats| depth(stats).total()).max().unwrap_or(0);
-    let is_used = |state: usize| shown.iter().any(|stats| by_state(&depth(stats))[state] > 0);
+    let is_used = |state: usize| shown.iter().any(|stats| counts(stats)[state] > 0);
     let states: Vec<usize> =
         (0..STATES.len()).filter(|&state| state < COMMON_STATES || is_used(state)).collect();
     let mut columns = vec![
         listing.sortable(Column::text("Partition"), "partition"),
-        listing.sortable(Column::number("Unsettled"), "-depth"),
+        listing.sortable(Column::number("Depth"), "-depth"),
     ];
     columns.extend(states.iter().map(|&state| Column::number(STATES[state].0)));
     columns.extend([listing.sortable(Column::number("Oldest"), "-age"), Column::number("Workers")]);
@@ -45,8 +45,12 @@ fn depth(stats: &PartitionStats) -> Depth {
     stats.summary.as_ref().map(|summary| summary.depth).unwrap_or_default()
 }
 
+fn counts(stats: &PartitionStats) -> [u64; 6] {
+    stats.summary.as_ref().map(by_state).unwrap_or_default()
+}
+
 fn row(request: &Request, stats: &PartitionStats, states: &[usize], scale: u64) -> Markup {
-    let (name, counts) = (format!("{}/{}", stats.topic, stats.partition), by_state(&depth(stats)));
+    let (name, counts) = (format!("{}/{}", stats.topic, stats.partition), counts(stats));
     html! {
         tr data-key=(name) {
             th scope="row" { (topic_page::partition_link(request, &stats.topic, stats.partition)) }

@@ -36,7 +36,7 @@ fn delivery(group: &QueueGroup, is_throttled: bool) -> Markup {
 }
 
 /// `max_rate` becomes `Max rate`.
-fn label(name: &str) -> String {
+pub(super) fn label(name: &str) -> String {
     let mut label = name.replace('_', " ");
     label[..1].make_ascii_uppercase();
     label
@@ -50,7 +50,7 @@ fn retries(policy: &Policy) -> Markup {
     let topic = policy.dead_letter_topic.as_ref().map_or("One per source topic", |topic| topic.as_str());
     ui::properties(html! {
         (ui::property("Lease", time(policy.lease_ms)))
-        (ui::property("Max deliveries", policy.max_deliveries))
+        (ui::property("Max attempts", policy.max_deliveries))
         (ui::property("Backoff", backoff))
         (ui::property("Dead-letter topic", topic))
         (ui::property("Dead letters contain", if policy.copy_value { "A copy of the record" } else { "A reference to the record" }))

@@ -1,6 +1,7 @@
 //! The page of one record, and the download of its value.
 
 use crate::error::Error;
+use crate::group_page;
 use crate::record_view::{self, ValueView};
 use crate::request::Request;
 use crate::response::Response;
@@ -13,16 +14,20 @@ use maud::{Markup, html};
 
 pub(crate) const VALUE_PATH: &str = "/console/topics/record/value";
 
+const QUEUES_SHOWN: usize = 10;
+
 pub(crate) async fn show(request: &Request) -> Result<Response, Error> {
     let view = ValueView::parse(request)?;
     let (topic, record, state) = load(request).await?;
     let title = format!("Partition {}, offset {}", record.partition, record.offset);
     let (actions, footer) =
         (actions(request, &topic, &record), ui::command(&command(&topic, &record, state)));
+    let position = (record.partition, record.offset);
     let render = move |converter: &Converter| {
         content(&record, view.panel(record.value.as_deref(), converter.decode(&record), footer))
     };
     let body = request.broker.with_converter(&request.context, &topic, render).await?;
+    let body = html! { (job_links(request, &topic, position)) (body) };
     let page = Page::new(title, body)
         .crumb("Topics", LIST)
         .crumb(topic.as_str(), &topic_page::url(RECORDS, &topic).to_string())
@@ -54,6 +59,23 @@ async fn load(request: &Request) -> Result<(TopicName, Record, RecordState), Err
     Ok((topic, record, state))
 }
 
+fn job_links(request: &Request, topic: &TopicName, position: (PartitionId, Offset)) -> Markup {
+    let groups = request.broker.queues_of_topic(&request.context, topic).unwrap_or_default();
+    html! {
+        @if !groups.is_empty() {
+            p {
+                "This record is a job of "
+                @for (index, group) in groups.iter().take(QUEUES_SHOWN).enumerate() {
+                    @if index > 0 { ", " }
+                    a href=(group_page::job_url(group_page::JOB, group, topic, position)) { (ui::text(group.as_str())) }
+                }
+                @if groups.len() > QUEUES_SHOWN { " and " (groups.len() - QUEUES_SHOWN) " more" }
+                ". Its state, error and retry are there."
+            }
+        }
+    }
+}
+
 fn actions(request: &Request, topic: &TopicName, record: &Record) -> Markup {
     let url = |path: &'static str| topic_page::record_url(path, topic, record.partition, record.offset);
     html! {
@@ -61,7 +83,7 @@ fn actions(request: &Request, topic: &TopicName, record: &Record) -> Markup {
         a.button href=(url(RECORDS)) { "Browse from here" }
         @if record.value.is_some() { a.button href=(url(VALUE_PATH)) download { "Download value" } }
         @if !record.is_malformed && topic_page::may(request, Permission::Write, topic) {
-            a.button.primary href=(url(PRODUCE)) { "Resend" }
+            a.button href=(url(PRODUCE)) { "Resend" }
         }
     }
 }

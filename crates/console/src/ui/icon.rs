@@ -6,6 +6,8 @@ use maud::{Markup, Render, html};
 pub(crate) enum Icon {
     Overview,
     Topics,
+    Queues,
+    Schedules,
     Schemas,
     Catalog,
     Transactions,
@@ -40,6 +42,8 @@ impl Icon {
         match self {
             Self::Overview => "M2 2h4.5v6H2zM9.5 2H14v3H9.5zM2 11h4.5v3H2zM9.5 8H14v6H9.5z",
             Self::Topics => "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3",
+            Self::Queues => "M2 4h2.5v8H2zM6.5 4H9v8H6.5zM11 8h3.5M12.5 6l2 2-2 2",
+            Self::Schedules => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M8 4.8V8l2.2 1.4",
             Self::Schemas => {
                 "M6 2.5C2 2.5 5.5 8 2 8c3.5 0 0 5.5 4 5.5M10 2.5c4 0 .5 5.5 4 5.5-3.5 0 0 5.5-4 5.5"
             }

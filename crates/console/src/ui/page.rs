@@ -23,9 +23,9 @@ impl Page {
         Self { title: title.into(), body, ..Self::default() }
     }
 
-    /// Highlights the navigation entry with this path.
+    /// Highlights the navigation entry with this path, unless the page has selected one.
     pub(crate) fn section(self, section: &'static str) -> Self {
-        Self { section, ..self }
+        if self.section.is_empty() { Self { section, ..self } } else { self }
     }
 
     /// Appends a link to an ancestor of this page.

@@ -207,6 +207,17 @@ impl Queue {
         dead.filter_map(move |offset| self.returned.get(offset).map(|record| (*offset, record)))
     }
 
+    /// The retrying jobs at this log time, including the parked ones.
+    pub fn retrying(&self, now: TimestampMs) -> super::parked::Retrying {
+        let mut retrying = self.parking().totals().retrying;
+        for (offset, record) in self.returned.range(self.head.start..) {
+            if record.dead.is_none() && self.lease(*offset).is_none() && self.pending(*offset).is_none() {
+                retrying.count(record, record.ready_at <= now, 1);
+            }
+        }
+        retrying
+    }
+
     /// The number of records that count against [`DEAD_MAX`].
     pub fn dead_count(&self) -> usize {
         self.dead.len()

@@ -20,6 +20,6 @@ pub use change::{Change, Park};
 pub use job::{Fields, Job, Place, RecordCopy, Resident};
 pub use key::{Index, Key};
 pub use parking::{Parking, Void, VoidCause};
-pub use totals::{Totals, Verifier};
+pub use totals::{Retrying, Totals, Verifier};
 
 pub(super) use parking::Writes;

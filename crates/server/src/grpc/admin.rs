@@ -435,6 +435,7 @@ fn topic_to_wire(topic: admin::Topic) -> v1::Topic {
         partition_count: topic.partition_count as i32,
         replication_factor: topic.replication_factor as i32,
         config: Some(convert::admin::config_to_wire(&topic.config)),
+        effective_config: Some(convert::admin::config_to_wire(&topic.config.with_defaults())),
         labels: topic.labels.into_iter().collect(),
         create_time: Some(timestamp_to_wire(topic.created_at)),
         partitions: topic.partitions.into_iter().map(partition_to_wire).collect(),

@@ -2,6 +2,7 @@
 
 pub(super) mod groups;
 mod jobs;
+mod overview;
 mod receive;
 mod schedules;
 pub(super) mod wire;
@@ -153,6 +154,47 @@ impl Queue for Api {
             Ok::<_, Error>(v1::ListJobsResponse { jobs, next_page_token: page.next_page_token })
         };
         self.calls.unary("ListJobs", &context, Changes::Nothing, work).await
+    }
+
+    async fn retry_job(
+        &self,
+        request: Request<v1::RetryJobRequest>,
+    ) -> Result<Response<v1::RetryJobResponse>, Status> {
+        let (context, (group, topic, position)) = self.calls.accept("RetryJob", request, |wire| {
+            let v1::RetryJobRequest { group_id, topic, partition, offset } = wire;
+            jobs::get(&v1::GetJobRequest { group_id, topic, partition, offset })
+        })?;
+        let work = async {
+            let state = self.broker.retry_job(&context, &group, &topic, position).await?;
+            Ok::<_, Error>(v1::RetryJobResponse { previous_state: state as i32 })
+        };
+        self.calls.unary("RetryJob", &context, Changes::State, work).await
+    }
+
+    async fn list_queues(
+        &self,
+        request: Request<v1::ListQueuesRequest>,
+    ) -> Result<Response<v1::ListQueuesResponse>, Status> {
+        let (context, list) = self.calls.accept("ListQueues", request, |wire| overview::list(&wire))?;
+        let work = async { self.broker.list_queues(&context, list).await.map(overview::page_to_wire) };
+        self.calls.unary("ListQueues", &context, Changes::Nothing, work).await
+    }
+
+    async fn delete_queue(
+        &self,
+        request: Request<v1::DeleteQueueRequest>,
+    ) -> Result<Response<v1::DeleteQueueResponse>, Status> {
+        let (context, (group, force, validate_only)) =
+            self.calls.accept("DeleteQueue", request, |request| {
+                Ok((wire::group_id(&request.group_id)?, request.force, request.validate_only))
+            })?;
+        let work = async {
+            self.broker
+                .delete_queue(&context, &group, force, validate_only)
+                .await
+                .map(overview::deleted_to_wire)
+        };
+        self.calls.unary("DeleteQueue", &context, Changes::State, work).await
     }
 
     async fn reschedule(

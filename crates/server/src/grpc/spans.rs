@@ -47,7 +47,8 @@ fn service(call: &str) -> &'static str {
         | "AbortTransaction" => "flotilla.v1.Transactions",
         "Receive" | "Pull" | "Settle" | "ListDeadLetters" | "ReplayDeadLetters" | "PurgeDeadLetters"
         | "Stats" | "Cancel" | "CreateSchedule" | "ListSchedules" | "PauseSchedule" | "RunSchedule"
-        | "DeleteSchedule" | "GetJob" | "ListJobs" | "Reschedule" => "flotilla.v1.Queue",
+        | "DeleteSchedule" | "GetJob" | "ListJobs" | "Reschedule" | "RetryJob" | "ListQueues"
+        | "DeleteQueue" => "flotilla.v1.Queue",
         "CreateTopic" | "GetTopic" | "ListTopics" | "UpdateTopic" | "DeleteTopic" | "TrimTopic"
         | "CheckTopicUsage" | "CompactTopic" | "ChangeAcls" | "CreateAcl" | "ListAcls" | "DeleteAcl"
         | "CheckAccess" | "CreateToken" | "ListTokens" | "RotateToken" | "RevokeToken" | "SetQuota"

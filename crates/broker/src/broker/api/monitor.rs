@@ -48,6 +48,12 @@ impl Broker {
         self.core.may(context, permission, resource)
     }
 
+    /// The clock by which jobs become due.
+    #[exempt("it concerns this node, not a caller")]
+    pub fn cluster_time(&self) -> TimestampMs {
+        self.core.clock.wall()
+    }
+
     /// A topic in this node's routing table.
     #[gate(needs = [topic(Permission::Describe, name)])]
     pub fn topic_route(&self, context: &Context, name: &TopicName) -> Result<Arc<TopicRoute>, admin::Error> {

@@ -77,7 +77,19 @@ impl Broker {
     ) -> Result<QueueGroup, Denied> {
         self.permit_policy(context, &found.group)?;
         found.partitions.retain(|stats| self.sees_offsets(context, &found.group, stats.topic.as_str()));
+        self.hide_errors(context, &mut found);
         Ok(found)
+    }
+
+    /// An error may quote its job.
+    pub(super) fn hide_errors(&self, context: &Context, found: &mut QueueGroup) {
+        for stats in &mut found.partitions {
+            if let Ok(summary) = &mut stats.summary
+                && !self.core.may(context, Permission::Read, &Resource::topic(stats.topic.as_str()))
+            {
+                summary.last_error.clear();
+            }
+        }
     }
 }
 

@@ -42,6 +42,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.archive();
     samples.jobs();
     samples.failure();
+    samples.whole_queues();
     assert_covers_all_requests(&samples.covered);
     let lines: Vec<String> =
         samples.lines.iter().map(|line| format!("{}\t{}", line.name, line.json)).collect();
@@ -640,6 +641,25 @@ impl Samples {
         self.add("LagReport", GetLagReport { shards: of([1, 1024]) }, report);
         let report = json!({"partitions": 2, "sources": [["q", "t", "t.q.dlq"]], "letters": {"t.q.dlq": 3}});
         self.add("QueueReport", GetQueueReport { group: of("q") }, report);
+    }
+
+    fn whole_queues(&mut self) {
+        use crate::monitor::{overview::GetQueueOverviews, results::GetQueueResults};
+        self.add("Queue.Workers", queue::admin::list::GetWorkers { groups: of(["g"]) }, json!({"g": 2}));
+        let step = json!({"completed": 1, "failed": 2, "waiting": 3, "wait_ms": 4});
+        let streak = json!({"succeeded_at": 1, "failures": 2, "since": 3, "latest": [4, 3, 0]});
+        let part = json!({
+            "partitions": 1,
+            "status": {"activity": "Active", "members": 2, "streak": streak},
+            "jobs": {"waiting": 1, "delayed": 2, "running": 3, "retrying": 4, "uncommitted": 5, "dying": 6},
+            "oldest_age": {"secs": 2, "nanos": 0}, "recent": step, "last_error": [4, "no"],
+        });
+        let request =
+            GetQueueOverviews { queues: of(json!([["q", 7]])), letter_topics: of(["t.q.dlq"]), first: 9 };
+        self.add("QueueOverviews", request, json!({"queues": [[0, part]], "letters": {"t.q.dlq": 3}}));
+        let attempt = json!({"at": 4, "partition": 1, "offset": 2, "error": "no"});
+        let request = GetQueueResults { group: of("q"), topics: of([7, 8]), readable: of([7]) };
+        self.add("QueueResults", request, json!({"steps": [[9, step]], "errors": [[7, attempt, 2]]}));
     }
 
     fn traces(&mut self) {

@@ -7,6 +7,7 @@ use crate::groups::explain::records_are;
 use crate::groups::status::GroupStatus;
 use crate::groups::{Finding, cause};
 use crate::queue::types::obstacle::Obstacle;
+use flotilla_types::plural::counted;
 use flotilla_types::{Share, TimestampMs};
 
 /// A cause, its description, and when it started.
@@ -33,6 +34,7 @@ impl QueueGroup {
             );
             whole.push((cause::RESTORING, detail, None));
         }
+        whole.extend(self.of_failures(now));
         if !has_workers {
             whole.push((cause::NO_MEMBERS, "the group has no workers".to_owned(), None));
         }
@@ -60,13 +62,31 @@ impl QueueGroup {
     pub fn status(&self) -> GroupStatus {
         self.summaries()
             .map(|summary| {
-                GroupStatus::of_queue(summary.workers, has_worker(summary), summary.paused_until.is_some())
+                GroupStatus::of_queue(
+                    summary.workers,
+                    has_worker(summary),
+                    summary.paused_until.is_some(),
+                    summary.streak,
+                )
             })
             .fold(GroupStatus::default(), GroupStatus::merge)
     }
 
     fn summaries(&self) -> impl Iterator<Item = &QueueSummary> {
         self.partitions.iter().filter_map(|stats| stats.summary.as_ref().ok())
+    }
+
+    fn of_failures(&self, now: TimestampMs) -> Option<Reason> {
+        let streak = Some(self.status().streak).filter(|streak| streak.is_failing(now))?;
+        let last = self.summaries().max_by_key(|summary| summary.streak.failed_at())?;
+        let error = if last.last_error.is_empty() {
+            String::new()
+        } else {
+            format!("; last error: {}", last.last_error)
+        };
+        let detail =
+            format!("{} failed, and none has succeeded since{error}", counted(streak.failures, "attempt"));
+        Some((cause::FAILING, detail, Some(streak.since)))
     }
 
     fn of_rate(&self) -> Option<Reason> {

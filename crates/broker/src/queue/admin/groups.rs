@@ -162,6 +162,11 @@ impl QueueManager {
         self.get_queue_group(context, group).await
     }
 
+    /// Fails if the group has workers or running jobs.
+    pub async fn require_unused(&self, context: &Context, group: &GroupId) -> Result<(), Error> {
+        check_unused(group, &self.queue_stats(context, group, None).await?)
+    }
+
     pub async fn delete_queue_group(
         &self,
         context: &Context,

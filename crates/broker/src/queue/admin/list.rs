@@ -29,6 +29,9 @@ pub struct ListedQueue {
     pub topics: BTreeSet<TopicName>,
     /// It has connected workers or leased records.
     pub is_used: bool,
+    /// The largest number of workers that have a stream to one partition. Older nodes do not report it.
+    #[serde(skip)]
+    pub workers: u64,
     /// Records that are not settled. `None` = the filter does not ask for them, or a partition's leader cannot be
     /// asked.
     pub lag: Option<u64>,
@@ -78,6 +81,20 @@ declare_request! {
     wire: Wire::queue("Used", "Used"),
     handle: |request, queues: &QueueManager| -> Vec<GroupId> {
         Ok(queues.local.used().intersection(&request.groups).cloned().collect())
+    }
+}
+
+declare_request! {
+    /// Returns the largest number of workers that each group has in one partition of a node.
+    struct GetWorkers { groups: BTreeSet<GroupId> }
+    wire: Wire::queue("Workers", "Workers"),
+    handle: |request, queues: &QueueManager| -> BTreeMap<GroupId, u64> {
+        let mut workers = BTreeMap::new();
+        for queue in queues.local.all().iter().filter(|queue| request.groups.contains(&queue.group)) {
+            let most: &mut u64 = workers.entry(queue.group.clone()).or_default();
+            *most = (queue.table.lock().workers() as u64).max(*most);
+        }
+        Ok(workers)
     }
 }
 
@@ -141,6 +158,7 @@ impl QueueManager {
                         .filter_map(|id| Some(state.topic_by_id(*id)?.0.clone()))
                         .collect(),
                     is_used: false,
+                    workers: 0,
                     lag: None,
                     paused_until: record.definition.paused_until.filter(|until| *until > now),
                     policy: Some((&record.definition).into()),
@@ -150,9 +168,14 @@ impl QueueManager {
             }
         })?;
         if !found.is_empty() {
-            let request = GetUsed { groups: found.keys().cloned().collect() };
-            for group in self.gather_all(self, timeout, request).await.partial().0.into_values().flatten() {
+            let groups: BTreeSet<GroupId> = found.keys().cloned().collect();
+            let used = self.gather_all(self, timeout, GetUsed { groups: groups.clone() });
+            let (used, workers) = tokio::join!(used, self.gather_all(self, timeout, GetWorkers { groups }));
+            for group in used.partial().0.into_values().flatten() {
                 found.entry(group).and_modify(|listed| listed.is_used = true);
+            }
+            for (group, count) in workers.partial().0.into_values().flatten() {
+                found.entry(group).and_modify(|listed| listed.workers = listed.workers.max(count));
             }
         }
         Ok((found, BTreeSet::new()))
@@ -182,9 +205,10 @@ impl QueueManager {
     pub(crate) fn status_here(&self, shard: &Shard, group: &GroupId, depth: &Depth) -> GroupStatus {
         let (served, now) = (self.local.find(&(shard.id(), group.clone())), self.clock.wall());
         let workers = served.as_ref().map_or(0, |queue| queue.table.lock().workers() as u64);
+        let streak = served.as_ref().map(|queue| queue.attempts.lock().streak).unwrap_or_default();
         let is_used = depth.acquired > 0 || served.is_some_and(|queue| queue.is_polled());
         let paused_until = read_queue(shard, group, |queue| queue.paused_until(now)).flatten();
-        GroupStatus::of_queue(workers, is_used, paused_until.is_some())
+        GroupStatus::of_queue(workers, is_used, paused_until.is_some(), streak)
     }
 }
 

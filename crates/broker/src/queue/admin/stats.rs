@@ -4,8 +4,10 @@ use crate::admin::partitions::Placed;
 use crate::context::Context;
 use crate::fetch::Isolation;
 use crate::forward::{Component, Wire, declare_request};
+use crate::groups::streak::Streak;
 use crate::queue::QueueManager;
 use crate::queue::depth::Depth;
+use crate::queue::depth::states::JobCounts;
 use crate::queue::partition::outcomes::SideStats;
 use crate::queue::partition::read_queue;
 use crate::queue::types::error::Error;
@@ -90,6 +92,22 @@ pub struct QueueSummary {
     /// The limit that withholds available records or changes their order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
+    /// The retrying jobs that are in their backoff, and those that are due.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) retrying: (u64, u64),
+    /// The latest results.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub streak: Streak,
+    /// The error of the streak's last failure. Empty if the caller may not read the topic.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_error: String,
+}
+
+impl QueueSummary {
+    /// The depth by job state.
+    pub fn jobs(&self) -> JobCounts {
+        JobCounts::new(&self.depth, self.retrying)
+    }
 }
 
 /// A transaction that keeps records from being delivered.
@@ -218,7 +236,11 @@ impl QueueManager {
             let now = self.clock.wall();
             let (is_throttled, limiter_error) =
                 served.as_ref().map(|queue| queue.throttling()).unwrap_or_default();
+            let attempts = served.as_ref().map(|queue| queue.attempts.lock().clone()).unwrap_or_default();
             summaries.push(QueueSummary {
+                retrying: self.retrying_here(shard, group),
+                streak: attempts.streak,
+                last_error: attempts.last_error,
                 shard: *id,
                 is_there,
                 depth,

@@ -6,8 +6,9 @@ use crate::queue::partition::release::released;
 use crate::queue::partition::{MAINTENANCE_INTERVAL, QueuePartition};
 use crate::queue::types::names::{LABEL, LETTERS_GROUP};
 use crate::telemetry::metrics::{GroupPartitionLabels, QueueDepthLabels};
+use flotilla_machine::controller::Controller;
 use flotilla_types::{LogIndex, Offset};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -137,10 +138,18 @@ impl QueueManager {
             }
         }
         let (mut depths, mut ages) = (Vec::new(), Vec::new());
+        let mut backlogs: BTreeMap<_, (u64, Duration)> = BTreeMap::new();
         for ((topic, partition, shard, group), _) in
             self.metrics.highest("flotilla_queue_depth_records", queues, REPORTED_MAX)
         {
             let Some(depth) = self.depth_here(&shard, &group).await else { continue };
+            if let Some(route) = routes.topics.get(&topic)
+                && let Some(age) = depth.oldest_age.filter(|_| group.as_str() != LETTERS_GROUP)
+            {
+                let (waiting, wait) = backlogs.entry((group.clone(), route.id)).or_default();
+                *waiting += depth.available + depth.blocked;
+                *wait = age.max(*wait);
+            }
             let (topic, partition) = (topic.to_string(), partition.get());
             for (state, records) in depth.by_state() {
                 let (group, topic) = (group.to_string(), topic.clone());
@@ -157,6 +166,16 @@ impl QueueManager {
         }
         self.metrics.queue_depth.show(depths);
         self.metrics.queue_oldest_age_seconds.show(ages);
+        let (results, now) = (&self.local.results, self.clock.wall());
+        for ((group, topic), (waiting, wait)) in backlogs {
+            results.of(&group, topic).lock().record_backlog(now, waiting, wait);
+        }
+        results.expire(now, |group, topic| {
+            let find = |state: &Controller| {
+                state.queue_groups().all().get(group).is_some_and(|record| record.topics.contains_key(&topic))
+            };
+            self.read_controller(find).unwrap_or(true)
+        });
     }
 }
 

@@ -3,6 +3,7 @@
 use super::inherit::Withheld;
 use crate::forward::as_text;
 use crate::queue::types::batch::LogRecord;
+use crate::queue::types::stack;
 use bytes::Bytes;
 use flotilla_filter::key_hash::partition_for;
 use flotilla_machine::queue::{Cause, Record};
@@ -25,6 +26,8 @@ mod header {
     pub const GROUP: &str = "dlq.group";
     pub const CAUSE: &str = "dlq.cause";
     pub const REASON: &str = "dlq.reason";
+    /// Absent if the worker has reported none.
+    pub const STACK: &str = "dlq.stack";
     pub const ATTEMPTS: &str = "dlq.attempts";
     pub const FIRST_DELIVERY: &str = "dlq.first_delivery_ms";
     pub const AT: &str = "dlq.at_ms";
@@ -55,6 +58,9 @@ pub struct DeadLetter {
     pub cause: String,
     /// The reason that the last worker reported.
     pub reason: String,
+    /// The stack that it reported.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub stack: String,
     /// The number of failed attempts.
     pub attempts: u32,
     /// When the first failed attempt was delivered.
@@ -155,7 +161,11 @@ pub(super) fn write(
     add(header::COPY, is_copy.to_string());
     if let Some(death) = &state.dead {
         add(header::CAUSE, death.cause.name().to_owned());
-        add(header::REASON, death.reason.clone());
+        let (reason, stack) = stack::split(&death.reason);
+        add(header::REASON, reason.to_owned());
+        if !stack.is_empty() {
+            add(header::STACK, stack.to_owned());
+        }
         add(header::AT, death.at.to_string());
     }
     if let Some(at) = parts.and_then(|parts| parts.deliver_at_ms) {
@@ -204,6 +214,7 @@ pub(crate) fn read(
         group: GroupId::new(find(header::GROUP)?).ok()?,
         cause: find(header::CAUSE).unwrap_or_default().to_owned(),
         reason: find(header::REASON).unwrap_or_default().to_owned(),
+        stack: find(header::STACK).unwrap_or_default().to_owned(),
         attempts: find(header::ATTEMPTS).and_then(|attempts| attempts.parse().ok()).unwrap_or(0),
         first_delivery: number(header::FIRST_DELIVERY),
         at: number(header::AT).unwrap_or(original.timestamp),

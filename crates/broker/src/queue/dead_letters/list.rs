@@ -15,7 +15,9 @@ use crate::queue::types::error::Error;
 use crate::queue::types::names::{PARTITION, check_group, letters_group, topic_of};
 use crate::routes::RouteError;
 use flotilla_machine::queue::{Cause, Policy};
-use flotilla_types::{GroupId, Offset, Permission, Resource, ShardId, TimestampMs, TopicName, limits};
+use flotilla_types::{
+    GroupId, Offset, PartitionId, Permission, Resource, ShardId, TimestampMs, TopicName, limits,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -69,6 +71,7 @@ struct Filter {
     /// A substring of the reason, matched case-insensitively.
     reason: Option<String>,
     correlation_id: Option<String>,
+    job: Option<(PartitionId, Offset)>,
     younger: Option<Duration>,
     older: Option<Duration>,
 }
@@ -90,6 +93,11 @@ impl FromStr for Filter {
             } else if let Some(id) = word.strip_prefix("correlation_id=") {
                 filter.correlation_id = Some(id.to_owned());
                 !id.is_empty()
+            } else if let Some(text) = word.strip_prefix("job=") {
+                filter.job = text.split_once('@').and_then(|(partition, offset)| {
+                    Some((PartitionId(partition.parse().ok()?), Offset(offset.parse().ok()?)))
+                });
+                filter.job.is_some()
             } else if let Some(text) = word.strip_prefix("age<") {
                 filter.younger = age(text);
                 filter.younger.is_some()
@@ -100,7 +108,7 @@ impl FromStr for Filter {
                 false
             };
             if !is_known {
-                let expected = "cause=MAX_DELIVERIES|REJECTED|EXPIRED|INVALID_RECORD, reason~<text>, age<<time as in 1h>, age><time>, correlation_id=<id>";
+                let expected = "cause=MAX_DELIVERIES|REJECTED|EXPIRED|INVALID_RECORD, reason~<text>, age<<time as in 1h>, age><time>, correlation_id=<id>, job=<partition>@<offset>";
                 return Err(Error::invalid("filter", word, expected));
             }
         }
@@ -114,6 +122,7 @@ impl Filter {
         self.cause.is_none_or(|cause| cause.name() == letter.cause)
             && self.reason.as_ref().is_none_or(|part| letter.reason.to_lowercase().contains(part))
             && (self.correlation_id.is_none() || self.correlation_id == letter.correlation_id())
+            && self.job.is_none_or(|job| job == (letter.partition, letter.offset))
             && self.younger.is_none_or(|max| age < max)
             && self.older.is_none_or(|min| age > min)
     }
@@ -277,6 +286,7 @@ mod tests {
         let filter: Filter = "cause=rejected, reason~TimeOut age<1h age>5s".parse().unwrap();
         let expected = Filter {
             correlation_id: None,
+            job: None,
             cause: Some(Cause::Rejected),
             reason: Some("timeout".to_owned()),
             younger: Some(Duration::from_secs(3600)),
@@ -285,7 +295,7 @@ mod tests {
         assert_eq!(filter, expected);
         assert_eq!("".parse::<Filter>().unwrap(), Filter::default());
         assert_eq!("cause=REJECTED reason~timeout age<=1h age>=5s".parse::<Filter>().unwrap(), expected);
-        for bad in ["cause=BAD", "reason=x", "age<x", "age=5m", "rejected"] {
+        for bad in ["cause=BAD", "reason=x", "age<x", "age=5m", "job=3", "job=0@-1", "rejected"] {
             assert!(bad.parse::<Filter>().is_err(), "{bad}");
         }
     }

@@ -11,6 +11,7 @@ use crate::queue::manager::{Key, QueueManager};
 use crate::queue::partition::{QueuePartition, TopicPartition};
 use crate::queue::types::error::Error;
 use crate::queue::types::names::letters_group;
+use crate::queue::types::stack;
 use crate::telemetry::metrics::CauseLabel;
 use flotilla_machine::queue::{Record, Settlement};
 use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, correlation_of};
@@ -161,7 +162,7 @@ impl QueuePartition {
                 .with("messaging.operation.name", "dead-letter")
                 .with_some(CONVERSATION_ID, correlation_id)
                 .with("messaging.flotilla.cause", cause)
-                .with("messaging.flotilla.reason", death.reason.clone())
+                .with("messaging.flotilla.reason", stack::split(&death.reason).0.to_owned())
                 .with("messaging.flotilla.attempt", state.failures);
             self.env.core.tracer.record(span);
         }

@@ -10,6 +10,7 @@ use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{Outcome, Settlement};
+use crate::queue::types::stack::remove_stacks;
 use crate::telemetry::metrics;
 use flotilla_machine::queue::parked::{Job, Place};
 use flotilla_machine::queue::{
@@ -17,7 +18,9 @@ use flotilla_machine::queue::{
 };
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{SpanKind, TraceContext};
-use flotilla_types::{Failure, GroupId, Monotonic, Offset, Permission, Resource, ShardId, TransactionalId};
+use flotilla_types::{
+    Failure, FeatureLevel, GroupId, Monotonic, Offset, Permission, Resource, ShardId, TransactionalId,
+};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -53,10 +56,13 @@ impl QueueManager {
         &self,
         caller: Option<&Context>,
         group: &GroupId,
-        settlements: Vec<Settlement>,
+        mut settlements: Vec<Settlement>,
     ) -> Result<Vec<Option<Failure>>, Error> {
         check_group(group)?;
         check_settlement_count(settlements.len())?;
+        if !self.has_level(FeatureLevel::V0_4) {
+            remove_stacks(&mut settlements);
+        }
         let mut answers: Vec<Option<Failure>> = vec![None; settlements.len()];
         let (by_shard, invalid) = group_by_shard(group, settlements);
         for (position, error) in invalid {

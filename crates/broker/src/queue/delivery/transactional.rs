@@ -20,6 +20,7 @@ use crate::queue::QueueManager;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{Outcome, Settlement};
+use crate::queue::types::stack::remove_stacks;
 use crate::telemetry::metrics;
 use crate::transactions::settlements::{ConfirmSettlements, RegisterSettlements};
 use flotilla_types::error::Describe;
@@ -56,10 +57,13 @@ impl QueueManager {
         context: &Context,
         holder: &Holder,
         group: &GroupId,
-        settlements: Vec<Settlement>,
+        mut settlements: Vec<Settlement>,
     ) -> Result<Vec<Option<Failure>>, Error> {
         check_group(group)?;
         check_settlement_count(settlements.len())?;
+        if !self.has_level(FeatureLevel::V0_4) {
+            remove_stacks(&mut settlements);
+        }
         let (count, digest) = (settlements.len() as u32, digest(&settlements));
         let by_shard = split(group, settlements)?;
         let partitions = self.authorized_partitions(context, &by_shard)?;

@@ -8,7 +8,7 @@ use crate::queue::types::error::Error;
 use crate::queue::types::names::LETTERS_GROUP;
 use flotilla_filter::Filter;
 use flotilla_machine::queue::{Definition, Refusal, Setting, Settings};
-use flotilla_types::{FeatureLevel, GroupId, ShardId};
+use flotilla_types::{FeatureLevel, GroupId, ShardId, TopicId};
 use std::sync::Arc;
 
 impl QueueManager {
@@ -47,7 +47,8 @@ impl QueueManager {
             }
             found.end().await;
         }
-        let queue = QueuePartition::new(group.clone(), place, led, self.environment(group))?;
+        let environment = self.environment(group, place.topic_id);
+        let queue = QueuePartition::new(group.clone(), place, led, environment)?;
         queue.inherit_leases(self.config.max_clock_skew)?;
         queue.lease_pending(queue.read_state(|state| state.pending_offsets().collect::<Vec<_>>())?);
         self.local.served.lock().insert(key, Arc::clone(&queue));
@@ -115,12 +116,13 @@ impl QueueManager {
         }
     }
 
-    fn environment(&self, group: &GroupId) -> Environment {
+    fn environment(&self, group: &GroupId, topic: TopicId) -> Environment {
         Environment {
             core: Arc::clone(&self.core),
             clock: Arc::clone(&self.clock),
             log: Arc::clone(&self.log),
             counters: self.local.counters.of(group, &self.metrics),
+            results: self.local.results.of(group, topic),
             maintenance: Arc::clone(&self.local.maintenance),
             unsent: Arc::clone(&self.local.unsent),
         }

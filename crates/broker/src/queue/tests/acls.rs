@@ -11,7 +11,7 @@ use flotilla_types::{Permission, Principal, dead_letter};
 const LETTERS: &str = "orders.workers.dlq";
 
 /// A caller with these ACLs, written as `OPERATION RESOURCE`.
-async fn caller(node: &Node, name: &str, acls: &[&str]) -> Context {
+pub(super) async fn caller(node: &Node, name: &str, acls: &[&str]) -> Context {
     for (operations, resource) in acls.iter().map(|acl| acl.split_once(' ').unwrap()) {
         let (resource, operations) = (resource.parse().unwrap(), operations.parse().unwrap());
         node.broker

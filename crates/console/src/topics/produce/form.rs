@@ -44,6 +44,7 @@ fn origin(topic: &TopicRoute, source: Source) -> Markup {
             a href=(source.url(&topic.name)) { "offset " (source.offset.get()) " of partition " (source.partition.get()) }
             ". Its message ID, timestamp, delivery times and trace context are not copied."
         }
+        p { strong { "Every group receives the copy." } " To run a dead job again, retry it on its page in the queue." }
     };
     ui::notice(Tone::Info, "Resending a record", body)
 }

@@ -3,6 +3,7 @@
 use super::job::{Job, Place};
 use super::key::{Index, Key};
 use crate::encoding::{Field, Reader, fields};
+use crate::queue::Record;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// They are also stored in a row, so that one consistent read has the rows and their totals.
@@ -14,6 +15,8 @@ pub struct Totals {
     pub blocked: u64,
     pub expired: u64,
     pub dead: u64,
+    /// Those of the delayed jobs that wait for a backoff, and those of the ready and blocked jobs that have failed.
+    pub retrying: Retrying,
     /// The size of the records of the jobs that have no copy.
     pub uncopied_bytes: u64,
     /// The size of all other rows, and the sum of their hashes.
@@ -21,7 +24,26 @@ pub struct Totals {
     digest: u64,
 }
 
-fields!(Totals { delayed, ready, blocked, expired, dead, uncopied_bytes, bytes, digest });
+fields!(Totals { delayed, ready, blocked, expired, dead, retrying, uncopied_bytes, bytes, digest });
+
+/// The jobs that have failed and wait for their next attempt.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retrying {
+    pub in_backoff: u64,
+    pub due: u64,
+}
+
+fields!(Retrying { in_backoff, due });
+
+impl Retrying {
+    /// Adds `sign` if the job is retrying. One that was snoozed or rescheduled counts as delayed instead.
+    pub(in crate::queue) fn count(&mut self, record: &Record, is_due: bool, sign: i64) {
+        if record.failures > 0 && (is_due || record.due() != Some(record.ready_at)) {
+            let count = if is_due { &mut self.due } else { &mut self.in_backoff };
+            *count = count.saturating_add_signed(sign);
+        }
+    }
+}
 
 /// The size and the hash of an encoded row.
 pub(super) fn measure(key: &[u8], value: &[u8]) -> (u32, u64) {
@@ -45,6 +67,11 @@ impl Totals {
             Place::Dead => &mut self.dead,
         };
         *count = count.saturating_add_signed(sign);
+        if let Some(record) =
+            job.record.as_ref().filter(|_| !matches!(job.place, Place::Expired | Place::Dead))
+        {
+            self.retrying.count(record, !matches!(job.place, Place::Delayed(_)), sign);
+        }
         if job.copy.is_none() {
             self.uncopied_bytes =
                 self.uncopied_bytes.saturating_add_signed(sign * i64::from(job.fields.size));

@@ -106,6 +106,7 @@ pub(in crate::grpc) fn listed_to_wire(group: ListedQueue) -> v1::Group {
         group_type: v1::GroupType::Queue as i32,
         state: state_to_wire(group.state()).into(),
         lag: group.lag.map(|lag| lag as i64),
+        member_count: group.workers as i32,
         paused_until: group.paused_until.map(timestamp_to_wire),
         topics: group.topics.iter().map(ToString::to_string).collect(),
         queue_policy: group.policy().as_ref().map(policy_to_wire),

@@ -101,6 +101,7 @@ pub(super) fn to_wire(topic: &TopicName, job: Job) -> v1::Job {
         state: job.state as i32,
         attempts: job.attempts as i32,
         last_error: job.last_error,
+        stack: job.stack,
         worker: job.worker,
         due: job.due.map(timestamp_to_wire),
         lease_expires: job.lease_expires.map(timestamp_to_wire),

@@ -115,7 +115,7 @@ pub fn settlement(wire: settle_request::Settlement) -> Result<Settlement, Invali
         id: wire.delivery_id,
         outcome,
         delay,
-        reason: wire.reason,
+        reason: flotilla_broker::queue::with_stack(wire.reason, &wire.stack),
         unprocessed: wire.unprocessed,
     })
 }
@@ -165,6 +165,7 @@ pub fn letter_to_wire(letter: DeadLetter) -> v1::DeadLetter {
         group_id: letter.group.into(),
         cause,
         reason: letter.reason,
+        stack: letter.stack,
         delivery_count: letter.attempts as i32,
         first_delivery: letter.first_delivery.map(timestamp_to_wire),
         dead_lettered: Some(timestamp_to_wire(letter.at)),

@@ -164,6 +164,7 @@ fn to_json(topic: &TopicName, job: &Job) -> Value {
         "state": job.state.name(),
         "attempts": job.attempts,
         "last_error": text(&job.last_error),
+        "stack": text(&job.stack),
         "worker": text(&job.worker),
         "due_ms": job.due,
         "lease_expires_ms": job.lease_expires,

@@ -37,6 +37,7 @@ struct SettlementBody {
     outcome: Outcome,
     delay: Option<String>,
     reason: Option<String>,
+    stack: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -107,7 +108,10 @@ pub(super) async fn settle(
             id: id.into(),
             outcome: body.outcome,
             delay,
-            reason: body.reason.clone().unwrap_or_default(),
+            reason: flotilla_broker::queue::with_stack(
+                body.reason.clone().unwrap_or_default(),
+                body.stack.as_deref().unwrap_or_default(),
+            ),
             unprocessed: false,
         })
     };

@@ -12,7 +12,7 @@ use flotilla_broker::{Broker, Context};
 use flotilla_export::input::{self, Input};
 use flotilla_export::{Fields, json as line};
 use flotilla_filter::Filter;
-use flotilla_types::{PartitionId, TopicName, limits};
+use flotilla_types::{PartitionId, TimestampMs, TopicName, limits};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ pub(super) async fn send(
 ) -> Result<String, Error> {
     let has_schema = broker.routes().topics.get(&topic).is_some_and(|topic| topic.resolved.schema_subject);
     let is_raw = parameters.flag("raw")?;
-    let parsed = parse_records(&body, has_schema && !is_raw)?;
+    let parsed = parse_records(&body, has_schema && !is_raw, broker.cluster_time())?;
     drop(body);
     let (records, ignored) = if !is_raw && parsed.iter().any(|(_, document)| document.is_some()) {
         broker
@@ -70,23 +70,24 @@ pub(super) fn warnings_field(warnings: &[String]) -> String {
     if warnings.is_empty() { String::new() } else { format!(",\"warnings\":{}", json!(warnings)) }
 }
 
-fn parse_records(body: &[u8], encodes: bool) -> Result<Vec<Parsed>, Error> {
+fn parse_records(body: &[u8], encodes: bool, now: TimestampMs) -> Result<Vec<Parsed>, Error> {
     let (count, limit) = (parse::<SendBody>(body)?.records.len(), limits::BATCH_MAX_RECORDS as usize);
     if !(1..=limit).contains(&count) {
         return Err(invalid(format!("the request has {count} records, expected 1 to {limit}")));
     }
     let items =
         input::items(without_mark(body), "records").ok_or_else(|| invalid("the body is not UTF-8"))?;
-    let parse =
-        |(index, item)| parse_record(item, encodes).map_err(|why| invalid(format!("record {index}: {why}")));
+    let parse = |(index, item)| {
+        parse_record(item, encodes, now).map_err(|why| invalid(format!("record {index}: {why}")))
+    };
     items.into_iter().enumerate().map(parse).collect()
 }
 
 /// A copy of a stored record keeps its bytes, and its partition is selected again, as in `flotilla produce`.
-fn parse_record(item: &[u8], encodes: bool) -> Result<Parsed, String> {
+fn parse_record(item: &[u8], encodes: bool, now: TimestampMs) -> Result<Parsed, String> {
     let quoted = input::quote_value(item);
     let (Input { key, value, headers, message_id, timestamp, deliver_at, expire_at, mut stored }, info) =
-        input::from_json(quoted.as_deref().unwrap_or(item))?;
+        input::from_json_at(quoted.as_deref().unwrap_or(item), now)?;
     let partition = match stored.remove("partition").filter(|partition| !info.is_copy && !partition.is_null())
     {
         Some(given) => Some(

@@ -25,7 +25,9 @@ impl Broker {
             result => return result,
         };
         let found = self.queues.get_queue_group(context, &id).await.map_err(from_queue)?;
-        Ok(self.explain_queue(&found.ok_or(not_found)?))
+        let mut found = found.ok_or(not_found)?;
+        self.hide_errors(context, &mut found);
+        Ok(self.explain_queue(&found))
     }
 
     /// Like [`Broker::explain_group`], for a queue group that the caller has already described.

@@ -1,6 +1,7 @@
 //! Derives the state of a job from its record and from the replicated state of its group.
 
 use crate::queue::types::batch::DecodedBatch;
+use crate::queue::types::stack;
 use flotilla_machine::queue::parked::{self, VoidCause};
 use flotilla_machine::queue::{Cause, Fate, Queue, Record};
 use flotilla_types::trace::Carried;
@@ -79,6 +80,9 @@ pub struct Job {
     pub attempts: u32,
     /// The start of the reason of the last failed attempt.
     pub last_error: String,
+    /// The start of that failure's stack.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub stack: String,
     /// The worker that holds it, or else the last one that failed.
     pub worker: String,
     /// When a waiting, delayed or retrying job became or becomes due.
@@ -138,12 +142,14 @@ impl Stored<'_> {
         let start_of = |text: &[u8]| text[..text.len().min(TEXT_MAX_BYTES)].to_vec();
         let trace = parts.as_ref().and_then(|parts| Carried::read(parts.traceparent?).context());
         let message_id = record::find_message_id(&bytes).ok().flatten().map(start_of).unwrap_or_default();
+        let (last_error, stack) = stack::split(&details.last_error);
         Some(Job {
             partition,
             offset,
             state,
             attempts: record.failures + u32::from(state == JobState::Running),
-            last_error: details.last_error,
+            last_error: last_error.to_owned(),
+            stack: stack.to_owned(),
             worker: lease.map_or(details.worker, |lease| lease.worker.clone()),
             due: matches!(state, JobState::Waiting | JobState::Delayed | JobState::Retrying).then_some(due),
             lease_expires: lease.map(|lease| lease.until),

@@ -131,6 +131,7 @@ impl QueueManager {
         let listed = |group| {
             let topics = BTreeSet::from([place.topic.clone()]);
             ListedQueue {
+                workers: 0,
                 group,
                 topics,
                 is_used: false,
@@ -180,7 +181,16 @@ impl QueueManager {
         let listed = |(group, topics): (GroupId, BTreeSet<TopicName>)| {
             let (is_used, paused_until) = (used.contains(&group), pauses.get(&group).copied());
             let policy = policies.remove(&group);
-            ListedQueue { group, topics, is_used, lag: None, paused_until, policy, warnings: Vec::new() }
+            ListedQueue {
+                group,
+                topics,
+                is_used,
+                workers: 0,
+                lag: None,
+                paused_until,
+                policy,
+                warnings: Vec::new(),
+            }
         };
         Ok(found.into_iter().map(listed).collect())
     }

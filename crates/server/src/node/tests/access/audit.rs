@@ -32,6 +32,7 @@ async fn the_audit_log_marks_every_dry_run() {
         ("Groups/SeekGroup", ONLY),
         ("Queue/Cancel", SUFFIX),
         ("Queue/CreateSchedule", SUFFIX),
+        ("Queue/DeleteQueue", ONLY),
         ("Queue/PurgeDeadLetters", ONLY),
         ("Queue/ReplayDeadLetters", ONLY),
         ("Queue/Reschedule", SUFFIX),

@@ -429,6 +429,19 @@ fn queue() -> Vec<Row> {
             Code::NotFound,
         ),
         row(
+            "Queue/RetryJob",
+            v1::RetryJobRequest { group_id: no(), topic: no(), ..Default::default() },
+            &[("alter", "group:no"), ("read", "topic:no")],
+            Code::NotFound,
+        ),
+        row("Queue/ListQueues", v1::ListQueuesRequest::default(), &[], Code::Ok),
+        row(
+            "Queue/DeleteQueue",
+            v1::DeleteQueueRequest { group_id: no(), ..Default::default() },
+            &[("delete", "group:no")],
+            Code::NotFound,
+        ),
+        row(
             "Queue/Reschedule",
             v1::RescheduleRequest {
                 group_id: no(),

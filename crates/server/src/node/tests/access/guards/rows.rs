@@ -57,6 +57,9 @@ fn views() -> Vec<Row> {
         [] => broker.group_lags(caller).await;
         [] => broker.init_producer(caller, None).await;
         [] => broker.letter_counts(caller).await;
+        [] => broker.list_queues(caller, flotilla_broker::ListQueues::default()).await;
+        ["describe group"] => broker.queue_results(caller, &cell.queue).await;
+        ["describe topic"] => broker.queues_of_topic(caller, &cell.topic);
         [] => broker.list_queue_groups(caller, groups::ListGroups::default()).await;
         [] => broker.local_registry(caller);
         [] => broker.open_transactions(caller, None).await;
@@ -170,6 +173,9 @@ fn changes() -> Vec<Row> {
         ["alter group", "read topic"] => broker.alter_share_offsets(caller, &cell.queue, offsets(cell)).await,
             logs r#"old="NAME/0=0" new="NAME/0=1""#;
         ["delete group"] => broker.delete_queue_group(caller, &cell.queue, true).await, logs r#"new="force=true""#;
+        ["delete group"] => broker.delete_queue(caller, &cell.queue, true, false).await, logs r#"new="force=true""#;
+        ["alter group", "read topic"] => broker.retry_job(caller, &cell.queue, &cell.topic, (FIRST, Offset(0))).await,
+            logs r#"new="retried=waiting""#;
         ["alter group", "read topic"] => broker.cancel_records(caller, &jobs(cell)).await, logs r#"new="cancelled=1""#;
         ["alter group", "read topic"] =>
             broker.reschedule_jobs(caller, &jobs(cell), Due::After(Duration::from_secs(3600))).await,

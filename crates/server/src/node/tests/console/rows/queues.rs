@@ -18,6 +18,54 @@ pub(super) const SECTION: Section = Section {
             kind: Kind::View { acls: &[("describe", "group:workers")], secrets: &["jobs/0"] },
         },
         Row {
+            path: "/console/queues",
+            query: &[("q", ""), ("sort", ""), ("page", "")],
+            kind: Kind::View {
+                acls: &[("describe", "group:workers"), ("read", "topic:jobs")],
+                secrets: &[MARKUP],
+            },
+        },
+        Row {
+            path: "/console/queues/job",
+            query: &[GROUP, ("job", "jobs/0@0"), ("view", ""), ("length", "")],
+            kind: Kind::View {
+                acls: &[("describe", "group:workers"), ("read", "topic:jobs")],
+                secrets: &[MARKUP],
+            },
+        },
+        Row {
+            path: "/console/queues/create",
+            query: &[],
+            kind: Kind::Action {
+                acls: &[("create,read", "topic:emails"), ("alter", "group:emails")],
+                fields: &[
+                    ("name", "emails"),
+                    ("partitions", "1"),
+                    ("max-deliveries", "3"),
+                    ("max_rate", "5/s"),
+                ],
+                command: "flotilla queue create emails --partitions 1 --max-deliveries 3 --set max_rate=5/s",
+            },
+        },
+        Row {
+            path: "/console/queues/edit",
+            query: &[GROUP],
+            kind: Kind::Action {
+                acls: &[("alter", "group:workers")],
+                fields: &[("backoff-max", "1h")],
+                command: "flotilla queue update --group workers --backoff-max 1h",
+            },
+        },
+        Row {
+            path: "/console/queues/retry",
+            query: &[GROUP, ("job", "jobs/0@2")],
+            kind: Kind::Action {
+                acls: &[("alter", "group:workers"), ("read", "topic:jobs")],
+                fields: &[],
+                command: "flotilla queue retry workers jobs/0@2",
+            },
+        },
+        Row {
             path: "/console/dead-letters",
             query: &[("q", ""), ("sort", ""), ("page", "")],
             kind: Kind::View {
@@ -119,6 +167,6 @@ async fn prepare(site: &Site) {
     let mut job = record(MARKUP.as_bytes(), None);
     add_bytes(&mut job, field::KEY, MARKUP.as_bytes());
     add_header(&mut job, MARKUP, MARKUP.as_bytes());
-    site.append("jobs", &[job.clone(), job], None).await;
-    reject(site, 2, MARKUP).await;
+    site.append("jobs", &[job.clone(), job.clone(), job], None).await;
+    reject(site, 3, MARKUP).await;
 }

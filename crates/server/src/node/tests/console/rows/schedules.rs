@@ -22,6 +22,11 @@ pub(super) const SECTION: Section = Section {
             },
         },
         Row {
+            path: "/console/schedules",
+            query: &[("q", ""), ("page", "")],
+            kind: Kind::View { acls: &[("describe", "topic:jobs")], secrets: &["nightly"] },
+        },
+        Row {
             path: "/console/topics/schedules/create",
             query: &[TOPIC],
             kind: Kind::Action {

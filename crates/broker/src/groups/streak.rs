@@ -1,0 +1,113 @@
+//! The attempts of a queue group that have failed since its last success.
+
+use flotilla_types::TimestampMs;
+use serde::{Deserialize, Serialize};
+
+/// A group is failing after this many.
+const FAILURES: usize = 3;
+/// Older results do not count.
+const WINDOW_MS: i64 = 3_600_000;
+
+/// Of one partition under its current leader, or of several. A time of 0 means never.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Streak {
+    /// The last acknowledgement.
+    pub succeeded_at: TimestampMs,
+    /// The failed attempts since then. For several partitions, it is a lower bound.
+    pub failures: u64,
+    /// The first of them.
+    pub since: TimestampMs,
+    /// The last of them, newest first.
+    latest: [TimestampMs; FAILURES],
+}
+
+impl Streak {
+    pub(crate) fn record_success(&mut self, now: TimestampMs) {
+        *self = Self { succeeded_at: now, ..Self::default() };
+    }
+
+    pub(crate) fn record_failure(&mut self, now: TimestampMs) {
+        if self.failures == 0 {
+            self.since = now;
+        }
+        self.failures += 1;
+        self.latest.rotate_right(1);
+        self.latest[0] = now;
+    }
+
+    /// The time of the last failure.
+    pub fn failed_at(&self) -> TimestampMs {
+        self.latest[0]
+    }
+
+    /// Whether the last three attempts have failed, or all attempts of the last hour.
+    pub fn is_failing(&self, now: TimestampMs) -> bool {
+        let is_recent = |time: TimestampMs| time > 0 && now - time < WINDOW_MS;
+        is_recent(self.failed_at()) && (self.failures >= FAILURES as u64 || !is_recent(self.succeeded_at))
+    }
+
+    /// Combines two partitions.
+    pub(crate) fn merge(self, other: Self) -> Self {
+        let succeeded_at = self.succeeded_at.max(other.succeeded_at);
+        let parts = [self, other].map(|part| part.after(succeeded_at));
+        let mut latest: Vec<TimestampMs> = parts.iter().flat_map(|part| part.latest).collect();
+        latest.sort_unstable_by(|a, b| b.cmp(a));
+        Self {
+            succeeded_at,
+            failures: parts[0].failures + parts[1].failures,
+            since: parts.iter().map(|part| part.since).filter(|since| *since > 0).min().unwrap_or(0),
+            latest: std::array::from_fn(|index| latest[index]),
+        }
+    }
+
+    /// The failures that are known to follow a success.
+    fn after(self, success: TimestampMs) -> Self {
+        if self.since >= success {
+            return self;
+        }
+        let mut rest = Self::default();
+        self.latest
+            .into_iter()
+            .rev()
+            .filter(|time| *time > success)
+            .for_each(|time| rest.record_failure(time));
+        rest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_fails_after_three_attempts_or_without_a_success() {
+        // One attempt per second: + and - in the first partition, S and F in the second.
+        for (attempts, idle_seconds, failures, is_failing) in [
+            ("", 0, 0, false),
+            ("-", 0, 1, true),
+            ("-", 3600, 1, false),
+            ("+--", 0, 2, false),
+            ("+--", 3598, 2, true),
+            ("+-----", 0, 5, true),
+            ("---+", 0, 0, false),
+            ("---S", 0, 0, false),
+            ("+F-F", 0, 3, true),
+            ("---S--", 0, 2, false),
+            ("---S-----", 0, 3, true),
+        ] {
+            let (mut parts, mut now) = ([Streak::default(); 2], 0);
+            for attempt in attempts.chars() {
+                now += 1000;
+                let part = &mut parts[usize::from(attempt.is_alphabetic())];
+                if "+S".contains(attempt) { part.record_success(now) } else { part.record_failure(now) }
+            }
+            let all = parts[0].merge(parts[1]);
+            assert_eq!(
+                (all.failures, all.is_failing(now + idle_seconds * 1000)),
+                (failures, is_failing),
+                "{attempts}"
+            );
+            assert_eq!(all, parts[1].merge(parts[0]), "{attempts}");
+        }
+    }
+}

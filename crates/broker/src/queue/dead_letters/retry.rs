@@ -1,0 +1,112 @@
+//! Runs one job now: a dead job through its dead letter, and a retrying or delayed one by changing its due time.
+
+use super::replay::{LetterSelection, ReplayTo};
+use crate::context::Context;
+use crate::forward::RequestError;
+use crate::queue::admin::jobs::{Due, JobSelection, JobSelector, JobState};
+use crate::queue::{Error, QueueManager};
+use flotilla_types::{Failure, FeatureLevel, GroupId, Offset, PartitionId, Reason, TopicName};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A job is dead shortly before its dead letter is stored.
+const LETTER_TIMEOUT: Duration = Duration::from_secs(2);
+const BACKOFF: Duration = Duration::from_millis(200);
+
+impl QueueManager {
+    /// Returns the state that the job had.
+    #[crate::boxed]
+    pub async fn retry_job(
+        self: &Arc<Self>,
+        context: &Context,
+        group: &GroupId,
+        topic: &TopicName,
+        position: (PartitionId, Offset),
+    ) -> Result<JobState, Error> {
+        self.require_level(FeatureLevel::V0_4).map_err(Error::remote)?;
+        let refuse = |reason, why: &str| {
+            let (partition, offset) = position;
+            Err(Error::remote(Failure::new(
+                reason,
+                format!("cannot retry job {topic}/{partition}@{offset}: {why}"),
+            )))
+        };
+        let started = self.clock.monotonic();
+        loop {
+            let state = self.get_job(context, group, topic, position).await?.state;
+            let is_retried = match state {
+                JobState::Waiting => true,
+                JobState::Delayed | JobState::Retrying => {
+                    self.run_now(context, group, topic, position).await?
+                }
+                JobState::Dead | JobState::Expired | JobState::Settled | JobState::Deleted => {
+                    match self.replay_job(context, group, topic, position).await? {
+                        Ok(is_found) => is_found,
+                        Err(why) => return refuse(Reason::InvalidArgument, &why),
+                    }
+                }
+                JobState::Unknown => return refuse(Reason::NotFound, "there is no job at this address"),
+                JobState::Running => {
+                    return refuse(Reason::InvalidArgument, "it is running; wait for its result");
+                }
+                JobState::Uncommitted => {
+                    return refuse(Reason::InvalidArgument, "its transaction is open; wait for the commit");
+                }
+                JobState::Cancelled | JobState::Finished | JobState::Skipped => {
+                    return refuse(
+                        Reason::InvalidArgument,
+                        &format!("it is {}; send it again", state.name()),
+                    );
+                }
+            };
+            if is_retried {
+                return Ok(state);
+            }
+            if self.clock.monotonic().since(started) >= LETTER_TIMEOUT {
+                let why = format!("it is {}, and has no dead letter; send it again", state.name());
+                return refuse(Reason::InvalidArgument, &why);
+            }
+            tokio::time::sleep(BACKOFF).await;
+        }
+    }
+
+    /// Returns false if the job's state has changed.
+    async fn run_now(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        topic: &TopicName,
+        position: (PartitionId, Offset),
+    ) -> Result<bool, Error> {
+        let job = JobSelection {
+            group: group.clone(),
+            topic: topic.clone(),
+            target: JobSelector::Offsets(vec![position]),
+            validate_only: false,
+            revoke_leases: false,
+            page_token: String::new(),
+        };
+        let page = self.reschedule_jobs(context, &job, Due::After(Duration::ZERO)).await?;
+        Ok(page.rescheduled + page.leased > 0)
+    }
+
+    /// Returns whether the job had a dead letter, or why it cannot be replayed.
+    async fn replay_job(
+        self: &Arc<Self>,
+        context: &Context,
+        group: &GroupId,
+        topic: &TopicName,
+        (partition, offset): (PartitionId, Offset),
+    ) -> Result<Result<bool, String>, Error> {
+        let filter = format!("job={partition}@{offset}");
+        let letter =
+            LetterSelection { group: group.clone(), topic: topic.clone(), filter, offsets: Vec::new() };
+        let mut run = self.replay_dead_letters(context, letter, ReplayTo::Group, None, false).await?;
+        while let Some(progress) = run.next().await {
+            if progress?.done > 0 {
+                return Ok(Ok(true));
+            }
+        }
+        Ok(run.failures().next().map_or(Ok(false), |(cause, _)| Err(cause.to_owned())))
+    }
+}
