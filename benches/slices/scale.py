@@ -1,11 +1,14 @@
 """Scenarios for the costs that grow with topics and partitions. They need the packages grpcio and grpcio-tools."""
 
+import http.client
 import itertools
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
+from functools import partial
 from statistics import median
 from typing import Any
 
@@ -86,6 +89,39 @@ def topics(options: Options) -> Figures:
             for each in pair:
                 yield f"ms beside {each.count:,} topics, {clients} streams", name, ms[each, clients]
             yield f"ratio, {clients} streams", name, ms[pair[1], clients] / ms[pair[0], clients]
+
+
+def queue_list(options: Options) -> Figures:
+    """time to load the console's list of 1,000 queues, and to run `queue list`"""
+    count = options.size(1000, quick=50)
+
+    def create(cluster: Cluster, number: int) -> None:
+        cluster.flotilla("queue", "create", f"queue-{number}", "--partitions", 1)
+        cluster.flotilla("queue", "send", f"queue-{number}", "job")
+
+    def load_page(cluster: Cluster) -> None:
+        with closing(http.client.HTTPConnection(cluster.web[0], timeout=TIMEOUT_SECONDS)) as connection:
+            connection.request("GET", "/console/queues")
+            page = connection.getresponse().read().decode()
+        assert f"of {count:,}" in page and "Partial data" not in page, "the list is incomplete"
+
+    def run_command(cluster: Cluster) -> None:
+        assert sum(queue["depth"] for queue in cluster.flotilla("queue", "list")) == count
+
+    def measure(subject: tuple[Cluster, Callable[[Cluster], None]]) -> float:
+        start = time.monotonic()
+        subject[1](subject[0])
+        return 1000 * (time.monotonic() - start)
+
+    with options.run("memory") as run, ThreadPoolExecutor(8) as pool:
+        clusters = start_clusters(run, options, [])
+        for cluster in clusters:
+            list(pool.map(partial(create, cluster), range(count)))
+        time.sleep(SETTLE_SECONDS)
+        titles = {load_page: "ms for the page", run_command: "ms for the command"}
+        times = alternate(list(itertools.product(clusters, titles)), options.size(10, quick=2), measure)
+    for (cluster, action), each in times.items():
+        yield titles[action], cluster.build.name, median(each)
 
 
 def rolling(options: Options) -> Figures:

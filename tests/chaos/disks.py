@@ -8,6 +8,7 @@ It needs root, confluent-kafka, and `benches` in PYTHONPATH. FLOTILLA_TEST_SECON
 import http.client
 import json
 import os
+import re
 import struct
 import subprocess
 import threading
@@ -21,13 +22,17 @@ from pathlib import Path
 import confluent_kafka
 from slices.cluster import NODES, Build, Cluster, Conditions
 from slices.processes import Run, output_of
-from stalls import SURVIVORS, VICTIM, VICTIM_ID, cpu_limit, leaders, logged_run, problems, run_cases, wait_for
+from stalls import SURVIVORS, VICTIM, VICTIM_ID, cpu_limit, leaders, logged_run, problems, run_cases, wait_for, writes_all
 
 MIB = 1 << 20
 BANDWIDTH = 10 * MIB
 RECORD_BYTES = 16 << 10
 PRODUCERS, PARTITIONS = 8, 12
+# Each prefetches 500 jobs, and a job takes up to 2 s from its lease to its acknowledgement.
+WORKERS = 8
 SECONDS = int(os.environ.get("FLOTILLA_TEST_SECONDS", "120"))
+# The wording depends on whether the node still sends its report.
+STALLED = f"node {VICTIM_ID}( has a stalled disk|: a read or write of its disk hangs)"
 # Transfers for balance could not be told from lost leaderships.
 NO_BALANCER = ["broker.balancer.enabled=false", "broker.balance_moves=0"]
 
@@ -72,7 +77,7 @@ def start(cluster: Cluster, name: str, *words: object) -> subprocess.Popen[str]:
 
 
 def start_workers(cluster: Cluster, topic: str) -> list[subprocess.Popen[str]]:
-    return [start(cluster, "worker", "queue", "receive", topic, "-g", "workers", "--ack", "-f", "") for _ in range(2)]
+    return [start(cluster, "worker", "queue", "receive", topic, "-g", "workers", "--ack", "-f", "") for _ in range(WORKERS)]
 
 
 def produce_natively(cluster: Cluster, topic: str, rate: int) -> None:
@@ -183,11 +188,12 @@ def hang(build: Build, disk: Disk) -> None:
         start(cluster, "producer", "bench", "produce", topic, "--rate", 30, "--duration", "1m")
 
         def is_replaced() -> bool:
-            named = f"node {VICTIM_ID} has a stalled disk" in problems(cluster, SURVIVORS[0])
+            named = bool(re.search(STALLED, problems(cluster, SURVIVORS[0])))
             return named and all(leader not in (0, VICTIM_ID) for leader, _ in leaders(cluster, [topic]).values())
 
         assert wait_for("other leaders, and a diagnosis", is_replaced) < 10
-        assert "a read or write of its disk hangs" in problems(cluster, VICTIM)
+        for node in NODES:
+            assert re.search(STALLED, found := problems(cluster, node)), found
         assert all(VICTIM_ID not in replicas for replicas in new_replicas(cluster))
         disks.set(Disk())
         wait_for("a healthy cluster", lambda: not problems(cluster, VICTIM))
@@ -206,6 +212,23 @@ def hung_reads(build: Build) -> None:
 def hung_syncs(build: Build) -> None:
     """The syncs of a leader do not return."""
     hang(build, Disk(syncs_hang=True))
+
+
+def lagging(build: Build) -> None:
+    """A node with a slow disk is far behind in one topic, and another node stops. The other topics get leaders."""
+    with logged_run() as run:
+        disks = SlowDisks(run, build)
+        cluster = disks.cluster
+        topic, other = cluster.create_topic(6), cluster.create_topic(6)
+        disks.set(Disk(2 * MIB), SURVIVORS[1])
+        cluster.bench("produce", topic, "--size", RECORD_BYTES, "--rate", 500, "-n", 12_800, "-d", "2m")
+        cluster.kill(VICTIM)
+
+        def is_available() -> bool:
+            has_leaders = all(leader not in (0, VICTIM_ID) for leader, _ in leaders(cluster, [other]).values())
+            return has_leaders and writes_all(cluster, other, SURVIVORS[0], timeout=10)
+
+        assert wait_for("writes to the other topic", is_available) < 30
 
 
 def full(build: Build) -> None:
@@ -239,4 +262,4 @@ def full(build: Build) -> None:
 
 
 if __name__ == "__main__":
-    run_cases(__doc__, [bandwidth, kafka, syncs, cpu, hung_reads, hung_syncs, full])
+    run_cases(__doc__, [bandwidth, kafka, syncs, cpu, hung_reads, hung_syncs, lagging, full])

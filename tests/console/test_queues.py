@@ -3,7 +3,65 @@
 from playwright.sync_api import Page, expect
 
 from audit import audit
+from browsing import sign_in
 from deployment import DEADLINE_SECONDS, Deployment, wait_until
+
+
+def test_a_failed_job_is_found_and_retried(console: Page, cluster: Deployment) -> None:
+    console.get_by_role("link", name="Queues", exact=True).click()
+    console.get_by_role("link", name="Create queue").click()
+    for label, text in [("Name", "letters"), ("Partitions", "1"), ("Max attempts", "0")]:
+        console.get_by_label(label, exact=True).fill(text)
+    console.get_by_role("button", name="Create queue").click()
+    expect(console.get_by_role("alert")).to_contain_text("1000")
+    audit(console)
+    console.get_by_label("Max attempts", exact=True).fill("1")
+    console.get_by_role("button", name="Create queue").click()
+    expect(console.get_by_text("Created queue letters")).to_be_visible()
+    cluster.cli("""queue send letters '{"to": "<b>nobody</b>"}'""")
+    cluster.cli("queue receive letters -n 1 --exec 'echo \"<i>no such user</i>\" >&2; exit 1'")
+
+    console.get_by_role("navigation", name="Sections").get_by_role("link", name="Queues").click()
+    row = console.locator("tr[data-key=letters]")
+    expect(row).to_contain_text("Failing")
+    expect(row).to_contain_text("exit code 1")
+    audit(console)
+    row.get_by_role("link", name="letters", exact=True).click()
+    console.get_by_role("link", name="letters/0@0").click()
+    expect(console.get_by_role("group", name="Stack")).to_have_text("<i>no such user</i>")
+    expect(console.locator("main")).to_contain_text("<b>nobody</b>")
+    audit(console)
+    console.get_by_role("button", name="Retry").click()
+    expect(console.get_by_text("Retried job letters/0@0")).to_be_visible()
+    cluster.cli("queue receive letters -n 1 --ack")
+    expect(console.get_by_text("Finished", exact=True)).to_be_visible()
+    cluster.cli("queue delete letters --yes")
+
+
+def test_a_queue_whose_jobs_all_fail_shows_its_errors_only_to_readers(console: Page, cluster: Deployment) -> None:
+    cluster.cli("queue create exports --partitions 3 --max-deliveries 20 --backoff-initial 2m")
+    cluster.cli("produce exports", "secret-value\n" * 30)
+    cluster.cli("queue receive exports -n 3 --reject 'secret-error <script>'")
+    console.goto(f"{cluster.url()}groups/group?group=exports")
+    expect(console.get_by_text("3 attempts failed, and none has succeeded since")).to_be_visible()
+    expect(console.get_by_role("region", name="Frequent errors")).to_contain_text("secret-error <script>")
+    audit(console)
+    console.get_by_role("link", name="Edit", exact=True).click()
+    console.get_by_label("Max attempts", exact=True).fill("7")
+    audit(console)
+    console.get_by_role("button", name="Edit queue").click()
+    expect(console.get_by_role("status").first).to_contain_text("queue update --group exports --max-deliveries 7")
+
+    token = cluster.cli("token create watcher").strip()
+    for resource in ["group:exports", "topic:exports"]:
+        cluster.cli(f"access grant watcher describe {resource}")
+    console.get_by_role("button", name="Sign out").click()
+    sign_in(console, cluster.url(), token)
+    for path in ["queues", "groups/group?group=exports", "groups/explain?group=exports"]:
+        console.goto(cluster.url() + path)
+        expect(console.get_by_text("Failing", exact=True).first).to_be_visible()
+        assert "secret-" not in console.content(), path
+    cluster.cli("queue delete exports --yes")
 
 
 def test_a_worker_receives_a_replayed_dead_letter(console: Page, cluster: Deployment) -> None:
@@ -63,14 +121,14 @@ def test_a_scheduled_job_is_cancelled(console: Page, cluster: Deployment) -> Non
     expect(console.get_by_role("row", name="acme")).to_contain_text("Delayed")
     audit(console)
 
-    console.get_by_role("link", name="Cancel records").click()
+    console.get_by_role("link", name="Cancel jobs").click()
     console.get_by_label("Key", exact=True).fill("acme")
     console.get_by_role("button", name="Show dry run").click()
-    expect(console.get_by_text("This cancels 1 record")).to_be_visible()
+    expect(console.get_by_text("This cancels 1 job")).to_be_visible()
     audit(console)
     console.get_by_label("Confirmation").fill("reporter")
-    console.get_by_role("button", name="Cancel records").click()
-    expect(console.get_by_text("Cancelled 1 record")).to_be_visible()
+    console.get_by_role("button", name="Cancel jobs").click()
+    expect(console.get_by_text("Cancelled 1 job")).to_be_visible()
     cluster.cli("schedule delete leap-day")
     cluster.cli("topic delete reports --yes")
 
@@ -81,7 +139,7 @@ def test_the_depth_is_live_and_survives_a_dead_leader(console: Page, cluster: De
     console.goto(f"{cluster.url(1)}groups/group?group=resizer")
     for partition in range(6):
         cluster.cli(f"produce thumbnails -p {partition}", "image\n")
-    available = console.locator(".depth-available .depth-count")
+    available = console.locator(".depth-waiting .depth-count")
     expect(available).to_have_text("6")
     with cluster.killed(3):
         expect(available).to_contain_text("≥")

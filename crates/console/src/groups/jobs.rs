@@ -158,7 +158,11 @@ impl Listing<'_> {
                 td.number { @if job.attempts > 0 { (job.attempts) } @else { (ui::missing()) } }
                 td.record-value { (error_preview(&job.last_error)) }
                 td { @if let Some(sent) = job.enqueued { (relative(sent, now)) } @else { (ui::missing()) } }
-                td { @if let Some(due) = job.due { (relative(due, now)) } @else { (ui::missing()) } }
+                td {
+                    @if let Some(end) = job.lease_expires { span.detail { "lease ends " (relative(end, now)) } }
+                    @else if let Some(due) = job.due { (relative(due, now)) }
+                    @else { (ui::missing()) }
+                }
                 td title=(ui::plain(&job.worker)) {
                     (text(&job.worker[..job.worker.floor_char_boundary(WORKER_BYTES)])) @if job.worker.len() > WORKER_BYTES { "…" }
                 }

@@ -20,13 +20,16 @@ async fn jobs_are_listed_selected_rescheduled_and_cancelled() {
     take(&site, 1).await;
     let mut admin = site.admin().await;
     for (query, rows, text) in [
-        ("", 100, "0:0 Finished"),
-        ("state=dead", 1, "0:1 Dead null 1 invalid"),
-        ("state=retrying", 1, "0:2 Retrying null 1 busy in"),
+        ("", 100, "jobs/0@1 Dead"),
+        ("state=all", 100, "jobs/0@0 Finished"),
+        ("offset=jobs/0@2", 1, "jobs/0@2 Retrying"),
+        ("topic=jobs&offset=other/0@2", 0, "expected a job of topic jobs"),
+        ("state=dead", 1, "jobs/0@1 Dead null 1 invalid"),
+        ("state=retrying", 1, "jobs/0@2 Retrying null 1 busy"),
         ("state=running", 1, "lease ends in"),
-        ("state=unsettled", 99, "0:4 Waiting"),
-        ("message_id=m-1", 1, "0:100 Waiting"),
-        ("offset=0:500", 1, "0:500 Unknown"),
+        ("state=unsettled", 99, "jobs/0@4 Waiting"),
+        ("message_id=m-1", 1, "jobs/0@100 Waiting"),
+        ("offset=0:500", 1, "jobs/0@500 Unknown"),
         ("key=none", 0, "No matching jobs"),
         ("key=a&message_id=b", 0, "specify exactly one of"),
         ("state=late", 0, "expected one of all, unsettled, waiting"),
@@ -40,21 +43,22 @@ async fn jobs_are_listed_selected_rescheduled_and_cancelled() {
             "{query}"
         );
     }
-    let links = admin.get(JOBS).await.links();
-    assert!(links.contains(&"/console/topics/record?topic=jobs&partition=0&offset=2".to_owned()));
-    admin.get(links.iter().find(|link| link.contains("from=")).unwrap()).await.expect(200, "0:100 Waiting");
+    let all = format!("{JOBS}&state=all");
+    let links = admin.get(&all).await.links();
+    assert!(links.contains(&"/console/queues/job?group=workers&job=jobs%2F0%402".to_owned()));
+    admin.get(links.iter().find(|link| link.contains("from=")).unwrap()).await.expect(200, "jobs/0@100 Waiting");
 
     for (action, offset, result, state) in [
-        ("reschedule", "0:4", "Rescheduled 1 job", "0:4 Delayed"),
-        ("reschedule", "0:3", "Cannot reschedule 1 job held by a worker", "0:3 Running"),
-        ("reschedule", "0:0", "No unsettled job matches", "0:0 Finished"),
-        ("cancel", "0:2", "Cancelled 1 record", "0:2 Cancelled"),
-        ("cancel", "0:3", "will not be delivered again", "0:3 Running cancellation requested"),
+        ("reschedule", "0:4", "Rescheduled 1 job", "jobs/0@4 Delayed"),
+        ("reschedule", "0:3", "Cannot reschedule 1 job held by a worker", "jobs/0@3 Running"),
+        ("reschedule", "0:0", "No unsettled job matches", "jobs/0@0 Finished"),
+        ("cancel", "0:2", "Cancelled 1 job", "jobs/0@2 Cancelled"),
+        ("cancel", "0:3", "will not be delivered again", "jobs/0@3 Running cancellation requested"),
     ] {
         let form = admin.get(&format!("/console/groups/{action}?group=workers")).await;
         let review = admin.submit(&form, &[("topic", "jobs"), ("offset", offset), ("delay", "2h")]).await;
         admin.edit(&review, &[("confirm", "workers")]).await.expect(200, result);
-        admin.get(JOBS).await.expect(200, state);
+        admin.get(&all).await.expect(200, state);
     }
     site.stop().await;
 }

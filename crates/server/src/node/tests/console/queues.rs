@@ -74,15 +74,15 @@ async fn pages_show_the_depth_and_change_no_lease_offset_or_attempt() {
     let mut admin = site.admin().await;
     for (url, text) in [
         (INDEX, "workers 4 jobs jobs.workers.dlq"),
-        (LIST, "3 Rejected timeout null 1 0 3"),
+        (LIST, "3 Rejected timeout null 1 jobs/0@3"),
         (LETTER, "payload"),
         (REPLAY, "This replays 4 dead letters"),
         (PURGE, "This deletes 4 dead letters"),
-        (QUEUE, "Unsettled 6 in 1 partition"),
+        (QUEUE, "Depth 6 in 1 partition"),
         (QUEUE, "Dead letters 4 Inspect"),
-        (QUEUE, "Available 3 Ready for delivery Acquired 2 Leased to a worker Delayed 1"),
+        (QUEUE, "Waiting 3 Due for their first attempt Running 2 Held by a worker Retrying 1"),
         (QUEUE, "jobs/0 6 3 2 1"),
-        (QUEUE, "Lease 1h Max deliveries 5 Backoff 1s to 5m, multiplier 2, jitter 0.2"),
+        (QUEUE, "Lease 1h Max attempts 5 Backoff 1s to 5m, multiplier 2, jitter 0.2"),
     ] {
         admin.until_shown(url, &[text]).await;
     }
@@ -191,7 +191,7 @@ async fn an_action_affects_only_the_letters_of_its_dry_run_and_only_once() {
         let again = admin.edit(&form, CONFIRM).await;
         again.expect(200, "0 of 2 dead letters 2 were already replayed or purged");
         assert_eq!(rows(&again), [2]);
-        admin.until_shown(QUEUE, &["Unsettled 0"]).await;
+        admin.until_shown(QUEUE, &["Depth 0"]).await;
         admin.get(LETTER).await.expect(404, "replayed or purged");
         site.stop().await;
     }
