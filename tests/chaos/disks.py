@@ -220,8 +220,10 @@ def lagging(build: Build) -> None:
         disks = SlowDisks(run, build)
         cluster = disks.cluster
         topic, other = cluster.create_topic(6), cluster.create_topic(6)
+        for partition in range(6):
+            output_of(cluster.command("cluster", "transfer-leader", topic, partition, "--to", SURVIVORS[0] + 1))
         disks.set(Disk(2 * MIB), SURVIVORS[1])
-        cluster.bench("produce", topic, "--size", RECORD_BYTES, "--rate", 500, "-n", 12_800, "-d", "2m")
+        cluster.bench("produce", topic, "--size", RECORD_BYTES, "-n", 12_800, "-d", "2m", rate=500)
         cluster.kill(VICTIM)
 
         def is_available() -> bool:
