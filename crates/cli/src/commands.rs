@@ -8,8 +8,9 @@ use crate::output::Output;
 use crate::session::Session;
 use crate::warnings::warn;
 use crate::{
-    access, archive, catalog, cert, cluster, completion_script, consume, dead_letters, groups, load, node,
-    produce, profile, queue, quota, retries, schedules, schema, token, topics, trace, transactions,
+    access, archive, catalog, cert, cluster, completion_script, consume, dead_letters, definitions, groups,
+    load, node, produce, profile, queue, quota, retries, schedules, schema, token, topics, trace,
+    transactions,
 };
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
@@ -44,8 +45,8 @@ pub enum Command {
     /// Inspect groups and their lag, and manage committed offsets
     #[command(subcommand)]
     Group(groups::Command),
-    /// Receive records from work queues and manage queue groups
-    #[command(subcommand)]
+    /// Create and list queues, and send, receive and retry their jobs
+    #[command(subcommand, after_help = queue::EXAMPLES)]
     Queue(queue::Command),
     /// List, replay and purge the dead letters of a queue group
     #[command(subcommand, visible_alias = "dlq")]
@@ -69,6 +70,11 @@ pub enum Command {
     /// Add, drain, remove and heal nodes
     #[command(subcommand)]
     Node(node::Command),
+    /// Print the topics, queues, schedules, schemas, ACLs and quotas as YAML
+    #[command(after_help = definitions::export::HELP)]
+    Export,
+    /// Create and update the objects that a YAML file declares
+    Apply(definitions::apply::Arguments),
     /// Inspect and verify the cluster's backups, and finish restores
     #[command(subcommand)]
     Archive(archive::Command),
@@ -76,7 +82,7 @@ pub enum Command {
     #[command(subcommand)]
     Token(token::Command),
     /// Grant, revoke, list and check ACLs
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "acl")]
     Access(access::Command),
     /// Set, list and remove rate quotas for principals and client IDs
     #[command(subcommand)]
@@ -188,6 +194,8 @@ async fn dispatch(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Trace(arguments) => trace::run(session, arguments).await,
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Node(command) => node::run(session, command).await,
+        Command::Export => definitions::export::run(session).await,
+        Command::Apply(arguments) => definitions::apply::run(session, &arguments).await,
         Command::Archive(command) => archive::run(session, command).await,
         Command::Token(command) => token::run(session, command).await,
         Command::Access(command) => access::run(session, command).await,

@@ -34,6 +34,8 @@ enum Code {
     Unavailable = 7,
     /// Throttled, overloaded or out of capacity
     Throttled = 8,
+    /// The cluster differs from the file of `flotilla apply --dry-run`
+    Drift = 9,
     /// Unhealthy cluster, unsafe stop, or remaining damage
     Unhealthy = 10,
     /// Interrupted by SIGINT, SIGTERM or SIGHUP
@@ -71,6 +73,9 @@ pub enum Failed {
     /// Another service, such as Jaeger, does not answer.
     #[error("{0}")]
     Unavailable(String),
+    /// The cluster differs from its definitions.
+    #[error("{0}")]
+    Drift(String),
     /// The cluster is unhealthy.
     #[error("{0}")]
     Unhealthy(String),
@@ -119,6 +124,7 @@ impl Failed {
             Self::Timeout(_) => Code::Timeout,
             Self::Unavailable(_) => Code::Unavailable,
             Self::Hinted { failed, .. } => return failed.code(),
+            Self::Drift(_) => Code::Drift,
             Self::Unhealthy(_) => Code::Unhealthy,
             Self::Interrupted => Code::Interrupted,
             Self::Input(_) | Self::Other(_) | Self::Io(_) => Code::Error,
@@ -274,9 +280,9 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
         Reason::NotFound if is_about("dead letter") => {
             Some("`flotilla dead-letter list TOPIC -g GROUP` lists the dead letters")
         }
-        Reason::NotFound if is_about("queue group") => {
-            Some("create the queue group with `flotilla queue create`, or start its first worker")
-        }
+        Reason::NotFound if is_about("queue group") => Some(
+            "`flotilla queue list` lists the queues; create one with `flotilla queue create`, or start its first worker",
+        ),
         Reason::AlreadyExists if is_about("queue group") => {
             Some("use `flotilla queue update` to change an existing queue group")
         }

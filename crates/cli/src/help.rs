@@ -1,5 +1,5 @@
-//! The layout of `--help`. `flotilla --help` describes the global options. A subcommand's help describes its own options
-//! and only names the global ones.
+//! The layout of `--help`. `flotilla --help` describes the global options and groups the commands. A subcommand's
+//! help starts with its examples, describes its own options and only names the global ones.
 
 use crate::commands::{Cli, output_format};
 use crate::environment::VARIABLES;
@@ -17,6 +17,17 @@ pub(crate) const PRECEDENCE: &str = "Global options are accepted before and afte
     --profile, the setting's environment variable, and finally the profile named by FLOTILLA_PROFILE or the current \
     profile.";
 
+/// The headings of the top-level help, with their commands.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Queues", &["queue", "dead-letter", "schedule"]),
+    ("Topics and records", &["topic", "produce", "consume", "tail", "group", "txn", "schema", "catalog"]),
+    ("Cluster", &["cluster", "node", "export", "apply", "archive", "trace", "bench"]),
+    ("Security", &["token", "access", "quota", "cert"]),
+    ("Local setup", &["profile", "completion"]),
+];
+
+const INTRODUCTION: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
+const EXAMPLES: &str = "Examples:\n";
 const FOOTER: &str = "Global options (see `flotilla --help`):";
 
 /// Parses a command line, including the program name, and returns it with its output format. A request for help is
@@ -25,7 +36,11 @@ pub(crate) fn parse<T: Into<OsString> + Clone>(
     words: impl IntoIterator<Item = T>,
 ) -> Result<(Cli, Output), clap::Error> {
     let mut root = command();
-    let mut matches = root.try_get_matches_from_mut(words)?;
+    let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
+    let mut matches = root.try_get_matches_from_mut(&words).map_err(|error| {
+        let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+        crate::tips::corrected(error, &words)
+    })?;
     let output = output_format(&matches);
     let cli = Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut root))?;
     Ok((cli, output))
@@ -41,7 +56,45 @@ fn command() -> Command {
         columns(VARIABLES),
         columns(&exit::codes())
     );
-    root.after_help(after_help).mut_subcommands(|subcommand| hide_globals(subcommand, &globals))
+    let root = root.after_help(after_help);
+    group_commands(root.mut_subcommands(|subcommand| hide_globals(examples_first(subcommand), &globals)))
+}
+
+/// Clap has only one heading for subcommands, so they are hidden from it and listed in the template.
+fn group_commands(root: Command) -> Command {
+    let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
+    let width = root.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
+    let mut template = INTRODUCTION.to_owned();
+    for (heading, names) in GROUPS {
+        template.push_str(&format!("{header}{heading}:{header:#}\n"));
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
+            let (name, about) = (command.get_name(), command.get_about().cloned().unwrap_or_default());
+            let alias = command.get_visible_aliases().next().map(|alias| format!(" [alias: {alias}]"));
+            template.push_str(&format!(
+                "  {literal}{name:width$}{literal:#}  {about}{}\n",
+                alias.unwrap_or_default()
+            ));
+        }
+        template.push('\n');
+    }
+    root.help_template(template + "{all-args}{after-help}")
+        .override_usage("flotilla [OPTIONS] <COMMAND>")
+        .mut_subcommands(|subcommand| subcommand.hide(true))
+}
+
+/// Moves the examples from the end of the help to before the options.
+fn examples_first(command: Command) -> Command {
+    let command = command.mut_subcommands(examples_first);
+    let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let Some((notes, examples)) = text.split_once(EXAMPLES) else { return command };
+    let header = *command.get_styles().get_header();
+    let command = command
+        .help_template(format!("{INTRODUCTION}{{before-help}}{{all-args}}{{after-help}}"))
+        .before_help(format!("{header}{}{header:#}\n{examples}", EXAMPLES.trim_end()));
+    match notes.trim_end() {
+        "" => command.after_help(None::<&str>),
+        notes => command.after_help(notes.to_owned()),
+    }
 }
 
 /// Passes values such as `-1` and `-5s` to a numeric argument's parser, whose error names the argument. Clap would
@@ -66,6 +119,7 @@ fn is_numeric(argument: &Arg) -> bool {
         TypeId::of::<f64>(),
         TypeId::of::<Duration>(),
         TypeId::of::<ByteSize>(),
+        TypeId::of::<crate::dead_letters::selection::Letter>(),
         TypeId::of::<flotilla_input::quota::Limit>(),
         TypeId::of::<flotilla_types::Rate>(),
         TypeId::of::<flotilla_types::Share>(),

@@ -38,6 +38,7 @@ pub mod confirm;
 pub mod consume;
 mod csv;
 pub mod dead_letters;
+mod definitions;
 pub mod encoding;
 pub mod environment;
 mod escape;
@@ -80,6 +81,7 @@ mod stdout;
 mod stop;
 #[cfg(test)]
 mod testing;
+mod tips;
 pub mod token;
 pub mod topics;
 pub mod trace;

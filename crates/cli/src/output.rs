@@ -5,6 +5,7 @@ use crate::escape::{self, printable};
 use crate::exit::Failed;
 use crate::stdout::print_result;
 use clap::ValueEnum;
+use flotilla_client::queue::admin::UNTIL_RESUMED;
 use flotilla_export::rows::{self, cell, field};
 use flotilla_types::TimestampMs;
 use serde_json::{Value, json};
@@ -103,6 +104,20 @@ impl Printer {
         print_result(&render(self.format, self.shape, &[item], false)?)
     }
 
+    /// Prints one item with all of its columns. The default table shows the lines of the field `below` after the row.
+    pub fn details(self, item: Value, below: &str) -> Result<(), Failed> {
+        if self.format != Output::Table {
+            return self.one(item);
+        }
+        let columns = self.shape.columns.iter().filter(|column| column.field != below);
+        let mut text = table(columns, std::slice::from_ref(&item));
+        if let Some(lines) = item[below].as_str() {
+            text.push_str(&format!("\n{}\n", below.to_uppercase()));
+            text.extend(lines.lines().map(|line| format!("  {}\n", printable(&line.replace('\t', "    ")))));
+        }
+        print_result(&text)
+    }
+
     /// Prints a status with a list of items. JSON and YAML show the `status` object with the items in its field `key`.
     /// Tables show `heading` above the items, and CSV shows only the items.
     pub fn status(
@@ -178,7 +193,19 @@ fn table<'a>(columns: impl Iterator<Item = &'a Column>, items: &[Value]) -> Stri
 
 /// Formats a timestamp as RFC 3339. Null if it is absent or out of range.
 pub(crate) fn timestamp(ms: Option<TimestampMs>) -> Value {
+    // This is a day beyond the range of jiff.
+    if ms == Some(UNTIL_RESUMED) {
+        return json!("9999-12-31T23:59:59Z");
+    }
     ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()).map_or(Value::Null, |t| json!(t.to_string()))
+}
+
+/// Describes the end of a pause, such as `until resumed`.
+pub(crate) fn pause_end(until: TimestampMs) -> String {
+    match timestamp(Some(until)) {
+        Value::String(time) if !time.starts_with("9999") => format!("until {time}"),
+        _ => "until resumed".to_owned(),
+    }
 }
 
 #[cfg(test)]

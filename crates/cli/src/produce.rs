@@ -11,7 +11,7 @@ use crate::args::path;
 use crate::existence::require_topic;
 use crate::exit::Failed;
 use crate::input::{InputFormat, Records};
-use crate::output::Output;
+use crate::output::{Output, Printer};
 use crate::progress::Progress;
 use crate::schema::encoder::Encoder;
 use crate::send_target::SendTarget;
@@ -19,13 +19,14 @@ use crate::session::Session;
 use crate::signals::Signals;
 use crate::warnings::{self, warn};
 use bytes::{Bytes, BytesMut};
-use deliveries::{Deliveries, Origin};
+use deliveries::{Deliveries, Line, Origin};
 use flotilla_client::transactions::{Ended, Transaction};
 use flotilla_client::{
     Admin, Client, Error, Header, Producer, ProducerOptions, TimedRecord, TransactionOptions,
 };
 use flotilla_types::plural::{counted, counted_as};
 use flotilla_types::{Clock, PartitionId, Reason, limits};
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -37,12 +38,60 @@ const SPARE_MIN_BYTES: usize = 16 << 10;
 /// How long a command that is told to end waits for what it has sent.
 const INTERRUPTED_WAIT: Duration = Duration::from_secs(5);
 
+/// The jobs of `flotilla queue send`.
+pub(crate) struct Jobs {
+    pub topic: String,
+    /// If there are none, the lines of stdin are sent.
+    pub values: Vec<String>,
+    pub key: Option<String>,
+    pub headers: Vec<(String, String)>,
+    pub delay: Option<Duration>,
+    pub expire_after: Option<Duration>,
+}
+
 /// Runs the command.
 pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&SUMMARY)?;
     let format = arguments.format.as_deref().map(InputFormat::parse).transpose().map_err(Failed::Usage)?;
     let format = format.unwrap_or_default();
     let source = Source::open(&arguments).await?;
+    let client = session.connect(false).await?;
+    let deliveries =
+        Deliveries::new(arguments.print_deliveries.then_some(Line::Columns), session.is_verbose());
+    let report = Report { deliveries, progress: session.progress("produced"), printer: Some(printer) };
+    produce(session, &client, arguments, (source, format), report).await
+}
+
+/// Produces jobs, and prints the address of each.
+pub(crate) async fn send_jobs(session: &Session, client: &Client, jobs: Jobs) -> Result<(), Failed> {
+    let Jobs { topic, values, key, headers, delay, expire_after } = jobs;
+    let arguments =
+        Arguments { key, headers, deliver_after: delay, expire_after, ..Arguments::of_topic(&topic) };
+    let input = if values.is_empty() {
+        (Source::open(&arguments).await?, InputFormat::default())
+    } else {
+        (Source::of_values(&values), InputFormat::parse("json").map_err(Failed::Usage)?)
+    };
+    let deliveries = Deliveries::new(Some(Line::Address(topic)), session.is_verbose());
+    let progress = Progress::new("sent", false, Arc::clone(&session.clock));
+    produce(session, client, arguments, input, Report { deliveries, progress, printer: None }).await
+}
+
+/// What a command prints about its records.
+struct Report {
+    deliveries: Deliveries,
+    progress: Progress,
+    /// Prints the summary.
+    printer: Option<Printer>,
+}
+
+async fn produce(
+    session: &Session,
+    client: &Client,
+    arguments: Arguments,
+    (source, format): (Source, InputFormat),
+    Report { deliveries, progress, printer }: Report,
+) -> Result<(), Failed> {
     let options = ProducerOptions {
         linger: arguments.linger,
         batch_bytes: arguments.batch_bytes.get(),
@@ -51,7 +100,6 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         delivery_timeout: arguments.delivery_timeout,
         ..ProducerOptions::default()
     };
-    let client = session.connect(false).await?;
     let admin = client.admin();
     let is_raw = arguments.raw || format.has_binary_value();
     let topic = require_topic(&admin, &arguments.topic).await?;
@@ -75,15 +123,15 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         records,
         encoder,
         is_record_too_large: false,
-        deliveries: Deliveries::new(arguments.print_deliveries, session.is_verbose()),
-        progress: session.progress("produced"),
+        deliveries,
+        progress,
         arguments,
     };
     if sending.arguments.deliver_after.is_some() || sending.arguments.expire_after.is_some() {
         sending.check_times().await;
     }
     let ended = match sending.arguments.transactional_id.clone() {
-        Some(id) => sending.in_transactions(&client, id, options).await,
+        Some(id) => sending.in_transactions(client, id, options).await,
         None => sending.all(&client.producer(options)).await,
     };
     let summary = sending.deliveries.stored();
@@ -114,7 +162,7 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
     sending.progress.records = summary.records;
     sending.progress.bytes = summary.bytes;
     sending.progress.finish(&detail);
-    if printer.format != Output::Table {
+    if let Some(printer) = printer.filter(|printer| printer.format != Output::Table) {
         let elapsed = sending.progress.elapsed();
         printer.one(summary.to_json(&sending.arguments.topic, elapsed))?;
     }
@@ -144,6 +192,14 @@ impl Source {
             .await
             .map_err(|error| Failed::NotFound(format!("{name}: {error}")))?;
         Ok(Self { name, reader: Box::new(file), buffer })
+    }
+
+    /// One line in the format `json` for each value, which may contain line breaks itself.
+    fn of_values(values: &[String]) -> Self {
+        let lines: Vec<String> =
+            values.iter().map(|value| json!({ "value": value }).to_string() + "\n").collect();
+        let reader = Box::new(std::io::Cursor::new(lines.concat()));
+        Self { name: "the arguments".to_owned(), reader, buffer: BytesMut::new() }
     }
 
     /// Appends to the buffer, and returns 0 at the end of the input. Cancel safe.

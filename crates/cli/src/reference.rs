@@ -42,10 +42,14 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Lag by group", &crate::groups::lag::GROUP, &["group lag --by group"]),
     ("Seek result", &crate::groups::seek::MOVE, &["group seek"]),
     ("Group finding", &crate::groups::FINDING, &["group explain"]),
+    ("Queue", &crate::queue::list::QUEUE, &["queue list"]),
     ("Queue statistics", &crate::queue::stats::STATS, &["queue stats"]),
     ("Canary statistics", &crate::queue::canary::SIDE, &["queue canary"]),
     ("Queue policy", &crate::queue::policy::POLICY, &["queue describe", "queue create", "queue update"]),
     ("Job", &crate::queue::jobs::JOB, &["queue jobs", "queue job"]),
+    ("Retried job", &crate::queue::jobs::RETRIED, &["queue retry"]),
+    ("Queue purge result", &crate::queue::lifecycle::PURGED, &["queue purge"]),
+    ("Queue deletion result", &crate::queue::lifecycle::DELETED, &["queue delete"]),
     ("Cancellation result", &crate::queue::cancel::CANCELLED, &["queue cancel"]),
     ("Reschedule result", &crate::queue::reschedule::RESCHEDULED, &["queue reschedule"]),
     ("Dead letter", &crate::dead_letters::DEAD_LETTER, &["dead-letter list", "dead-letter show"]),
@@ -81,6 +85,7 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Node approval", &crate::node::ADDED, &["node add"]),
     ("Stop check", &crate::node::STOP_CHECK, &["node can-stop"]),
     ("Heal request", &crate::node::HEAL, &["node heal"]),
+    ("Change", &crate::definitions::apply::CHANGE, &["apply"]),
     (
         "Archive status",
         &crate::archive::STATUS,
@@ -329,6 +334,9 @@ fn argument_row(argument: &Arg) -> Vec<String> {
         _ => String::new(),
     };
     let mut description = inline(described.map_or(help.as_str(), |(text, _)| text)) + ".";
+    for alias in argument.get_visible_aliases().unwrap_or_default() {
+        description.push_str(&format!(" Alias: `--{alias}`."));
+    }
     let values: Vec<String> = argument.get_possible_values().iter().map(possible_value).collect();
     if argument.get_id() == "output" && values.len() == Output::value_variants().len() {
         description.push_str(" See [Output formats](../cli.md#output-formats).");

@@ -62,8 +62,10 @@ impl FailureStreak {
         if now.since(self.last) > ENDED_AFTER {
             *self = Self { first: now, last: now, shown: None };
         }
+        // A node that has just started requests one backoff of a second, which is not yet a problem.
+        let threshold = if self.last == self.first { 2 * SHOWN_AFTER } else { SHOWN_AFTER };
         self.last = now.plus(pause);
-        let lasts = now.plus(pause).since(self.first) >= SHOWN_AFTER;
+        let lasts = self.last.since(self.first) >= threshold;
         let is_due = self.shown.is_none_or(|shown| now.since(shown) >= SHOWN_AGAIN_AFTER);
         if lasts && is_due {
             self.shown = Some(now);
@@ -130,5 +132,8 @@ mod tests {
         // A new leader is found after a moment; a minute later there is another one.
         assert!(!row.fail(at(80_000), Duration::from_millis(50)), "another streak");
         assert!(row.fail(at(80_100), Duration::from_secs(1)), "the node says how long to wait");
+        assert!(!row.fail(at(200_000), Duration::from_secs(1)), "a single backoff of a second");
+        assert!(row.fail(at(201_000), Duration::from_secs(1)), "the second one");
+        assert!(row.fail(at(300_000), Duration::from_secs(5)), "a long backoff");
     }
 }

@@ -114,7 +114,7 @@ pub struct CreateArguments {
     /// Label to set on the topic. Can be repeated
     #[arg(long = "label", value_parser = pair, value_name = "KEY=VALUE")]
     labels: Vec<(String, String)>,
-    /// Do not fail if the topic already exists, and leave it unchanged
+    /// Do not fail if the topic already exists. It is unchanged, and each setting that differs causes a warning
     #[arg(long)]
     if_not_exists: bool,
     /// Validate the request without creating the topic
@@ -303,6 +303,14 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
                     "--{flag} has no effect: topic {} already exists with another value",
                     new.topic
                 ));
+            }
+            for (key, value) in &new.labels {
+                if existing.topic.labels.get(key) != Some(value) {
+                    warnings::warn(&format!(
+                        "--label {key}={value} has no effect: topic {} already exists without it",
+                        new.topic
+                    ));
+                }
             }
             existing
         }

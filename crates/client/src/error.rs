@@ -328,8 +328,9 @@ impl Error {
         self
     }
 
-    /// With more context in front of the message.
-    pub(crate) fn context(mut self, before: impl fmt::Display) -> Self {
+    /// Returns the same error with more context in front of its message.
+    #[must_use]
+    pub fn context(mut self, before: impl fmt::Display) -> Self {
         self.remote.message = format!("{before}: {}", self.remote.message);
         self
     }

@@ -21,6 +21,9 @@ async fn pages_are_followed_up_to_the_limit_even_if_they_are_empty() {
     let key = JobSelector::Key("a".into());
     let total = admin.reschedule_jobs("g", TOPIC, &key, Due::After(HOUR), false, |_| ()).await.unwrap();
     assert_eq!((total.rescheduled, total.leased), (4, 2));
+    let names: Vec<String> =
+        admin.list_queues(None).await.unwrap().into_iter().map(|queue| queue.name).collect();
+    assert_eq!(names, ["a", "b"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

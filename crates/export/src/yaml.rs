@@ -3,9 +3,12 @@
 //! The serializer has no option to quote a string. Such a string therefore passes through it as a placeholder, which is
 //! the quoted form in base64 between two markers.
 
+pub mod document;
+
 use crate::{base64, from_base64};
 use flotilla_types::escape;
 use flotilla_types::text::is_unsafe;
+use serde::Serialize;
 use serde_json::Value;
 use serde_yaml_ng::{Error, Value as Yaml};
 
@@ -16,7 +19,7 @@ const MARKER: char = '\u{e000}';
 const KEYWORDS: [&str; 8] = ["y", "n", "yes", "no", "on", "off", "<<", "="];
 
 /// Serializes a value.
-pub fn to_string(value: &Value) -> Result<String, Error> {
+pub fn to_string(value: &impl Serialize) -> Result<String, Error> {
     let serialized = serde_yaml_ng::to_string(&with_placeholders(serde_yaml_ng::to_value(value)?))?;
     let mut text = String::with_capacity(serialized.len());
     for (part, is_placeholder) in serialized.split(MARKER).zip([false, true].into_iter().cycle()) {

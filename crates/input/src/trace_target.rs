@@ -67,7 +67,7 @@ impl Target {
     }
 }
 
-fn place(text: &str) -> Result<RecordPosition, String> {
+pub(crate) fn place(text: &str) -> Result<RecordPosition, String> {
     const FORM: &str = "expected TOPIC/PARTITION@OFFSET, such as orders/0@42";
     let Some((partition, offset)) = text.rsplit_once('@') else {
         return Err(format!("{} has no offset: {FORM}", shown(text)));

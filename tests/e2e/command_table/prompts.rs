@@ -102,6 +102,26 @@ const CASES: &[[&str; 4]] = &[
         "records to skip changed",
         "flotilla queue receive $ID -g $ID -n 1 --ack",
     ],
+    [
+        "queue purge $ID",
+        "flotilla queue send $ID b",
+        "remove all jobs",
+        "flotilla queue job $ID/0@1 | grep -v WAITING | grep @1",
+    ],
+    ["queue purge $ID", "flotilla queue update sink -g $ID", "changed during", "flotilla queue describe $ID"],
+    ["queue delete $ID", "true", "delete queue", "! flotilla topic describe $ID"],
+    [
+        "queue delete $ID",
+        "flotilla queue create $ID -g $ID.b",
+        "changed during",
+        "flotilla queue describe $ID",
+    ],
+    [
+        "apply $(undeclare) --prune",
+        "flotilla quota set $ID.b --requests 1",
+        "changed during",
+        "flotilla quota list | grep $ID.a",
+    ],
     ["group delete $(commit 0)", "true", "delete group", "! flotilla group describe $ID.c"],
     ["group delete $(commit 0)", "flotilla group delete $ID.c --yes; commit 1", "changed during", "is_at 1"],
     ["group delete-offsets $(commit 0) --topic $ID", "commit 1", "offsets changed", "is_at 1"],
@@ -123,7 +143,10 @@ const CASES: &[[&str; 4]] = &[
 
 const RECREATE: &str = "flotilla topic delete $ID --yes; flotilla topic create $ID -p 1";
 /// `register TYPE` adds a schema version, and `commit OFFSET [SUFFIX]` moves a consumer group. Both print the name.
-const FUNCTIONS: &str = "register() { flotilla schema register $ID $1.avsc >&2; echo $ID; }
+/// `undeclare` adds a quota, and prints the name of a file without it.
+const FUNCTIONS: &str =
+    "undeclare() { flotilla quota set $ID.a --requests 1 >&2; echo 'quotas: []' >$DIR/f; echo $DIR/f; }
+register() { flotilla schema register $ID $1.avsc >&2; echo $ID; }
 commit() { flotilla group seek $ID.c$2 --topic $ID --to $1 --yes >&2; echo $ID.c$2; }
 is_at() { flotilla group seek $ID.c --to +0 --dry-run -o csv | grep ^$ID,0,$1,; }";
 /// These commands do not reach their prompt on a single node with a correct clock and without an archive.

@@ -15,16 +15,18 @@ pub(crate) mod upgrade;
 use crate::args::{OutputArgument, node_id, positive_duration};
 use crate::existence::require;
 use crate::exit::Failed;
-use crate::output::{Column, Printer, Shape};
+use crate::output::{Column, Output, Printer, Shape};
 use crate::partitions::{PARTITION, partition_row};
 use crate::session::Session;
 use crate::stdout;
 use clap::{Args, Subcommand};
 use flotilla_client::admin::{Health, HealthStatus};
 use flotilla_client::{Client, PartitionFilter};
+use flotilla_types::plural::counted;
 use flotilla_types::{NodeId, Reason};
 use partition_name::PartitionName;
 use serde_json::json;
+use std::io::IsTerminal;
 use std::time::Duration;
 
 /// `flotilla cluster`.
@@ -260,7 +262,11 @@ async fn look(session: &Session, client: &mut Option<Client>, cluster_only: bool
 }
 
 fn show(printer: Printer, health: &Health) -> Result<(), Failed> {
-    let checks = health.checks.iter().map(|check| {
+    // Scripts may read the rows, so only a terminal gets the summary.
+    let folds = printer.format == Output::Table && std::io::stdout().is_terminal();
+    let (passed, shown): (Vec<_>, Vec<_>) =
+        health.checks.iter().partition(|check| folds && check.status == HealthStatus::Healthy);
+    let checks = shown.iter().map(|check| {
         let partitions = check.partitions.iter().map(|(t, p)| json!({ "topic": t, "partition": p }));
         json!({
             "name": check.name, "status": check.status.name(), "detail": check.detail,
@@ -268,5 +274,13 @@ fn show(printer: Printer, health: &Health) -> Result<(), Failed> {
         })
     });
     let status = health.status.name();
-    printer.status(status, json!({ "status": status }), "checks", checks.collect())
+    if shown.is_empty() && folds {
+        stdout::print_result(&format!("{status}\n"))?;
+    } else {
+        printer.status(status, json!({ "status": status }), "checks", checks.collect())?;
+    }
+    if passed.is_empty() {
+        return Ok(());
+    }
+    stdout::print_result(&format!("{} passed; -o wide lists them\n", counted(passed.len(), "check")))
 }

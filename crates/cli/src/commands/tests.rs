@@ -55,7 +55,7 @@ fn a_record_ends_in_one_way_and_dead_letters_are_chosen_in_one() {
     for line in [
         "flotilla queue receive orders -g billing --ack --exec ./charge",
         "flotilla queue receive orders -g billing --ack --concurrency 8",
-        "flotilla queue receive orders --ack",
+        "flotilla queue receive --ack",
         "flotilla dead-letter purge orders 17 -g billing --cause rejected",
         "flotilla dead-letter replay orders -g billing --rate 0",
     ] {
@@ -125,6 +125,14 @@ fn flags_mean_what_the_pages_say() {
         "flotilla queue receive orders -g billing --reject spoilt --print-key",
         "flotilla queue receive orders -g billing -o jsonl",
         "flotilla queue describe -g billing -o json",
+        "flotilla queue create emails -p 1 --lease 1m --max-attempts 3 --backoff 5s",
+        "flotilla queue update emails --unset lease,max-attempts,backoff",
+        "flotilla queue send emails a -1 --delay 1h --expire-after 2h -k k -H a=b",
+        "flotilla queue receive emails --exec ./send --lease 1m",
+        "flotilla dead-letter replay emails emails/0@3 0:4 17",
+        "flotilla dead-letter list emails --error timeout --cause max-attempts",
+        "flotilla produce reminders --delay 1h",
+        "flotilla acl list",
         "flotilla queue create orders payments -g billing --lease-duration 2m --max-deliveries 10 --order KEY",
         "flotilla queue create orders -g billing --backoff-initial 5s --backoff-max 1h --backoff-jitter 0.5",
         "flotilla queue update -g billing --dead-letter-copy-value false --unset order,max-deliveries",

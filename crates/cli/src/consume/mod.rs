@@ -49,7 +49,15 @@ added later are read from their start, unless an end offset or --partition is se
 
 /// `flotilla consume`.
 #[derive(Debug, Args)]
-#[command(after_help = LETTERS)]
+#[command(after_help = format!("{LETTERS}
+
+Examples:
+  # Print all records, and stop at the end
+  flotilla consume orders --until-end
+  # Print the keys and values of the last hour
+  flotilla consume orders -o @-1h -f '%k %v\\n'
+  # Share the partitions with other members, and commit offsets
+  flotilla consume orders -g billing --output jsonl"))]
 pub struct Arguments {
     /// Topics to consume
     #[arg(required = true, add = crate::completion::topics())]

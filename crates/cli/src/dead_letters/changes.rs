@@ -1,11 +1,13 @@
 //! `flotilla dead-letter replay` and `purge`: work on many dead letters, with its progress on stderr.
 
-use super::{Filter, Of, tells_more};
+use super::selection::{Letter, Selection, letter};
+use super::{Filter, tells_more};
 use crate::args::OutputArgument;
 use crate::confirm::{confirm, outdated};
 use crate::escape::shell;
 use crate::exit::{Failed, is_not_found};
 use crate::output::{Column, Shape};
+use crate::queue::name::{Queue, QueueArgs};
 use crate::session::Session;
 use crate::signals::Signals;
 use clap::Args;
@@ -19,14 +21,15 @@ use std::collections::BTreeSet;
 /// The maximum number of stored offsets in one request.
 const OFFSETS_MAX: usize = 10_000;
 
-/// Which dead letters are worked on.
+/// The arguments that select dead letters.
 #[derive(Debug, Args)]
-pub struct Which {
+pub struct WhichArgs {
     #[command(flatten)]
-    of: Of,
-    /// Select dead letters by their stored_offset [default: all that match the filters]
-    #[arg(value_name = "STORED_OFFSET", conflicts_with_all = ["cause", "reason", "correlation_id", "age"])]
-    stored_offsets: Vec<u64>,
+    queue: QueueArgs,
+    /// Select dead letters by the address of their job, such as emails/0@3, or by their stored_offset [default: all that
+    /// match the filters]
+    #[arg(value_name = "ADDRESS", value_parser = letter, conflicts_with_all = ["cause", "reason", "correlation_id", "age"])]
+    stored_offsets: Vec<Letter>,
     #[command(flatten)]
     filter: Filter,
     /// Count the matching dead letters without changing them
@@ -34,11 +37,20 @@ pub struct Which {
     dry_run: bool,
 }
 
+/// The selected dead letters.
+struct Which {
+    of: Queue,
+    /// If there are none, the filter applies.
+    stored_offsets: Vec<Offset>,
+    filter: String,
+    dry_run: bool,
+}
+
 /// `flotilla dead-letter replay`.
 #[derive(Debug, Args)]
 pub struct ReplayArguments {
     #[command(flatten)]
-    which: Which,
+    which: WhichArgs,
     /// Append the records to their source topic, where every group receives them. By default, only the group that
     /// dead-lettered them receives them again
     #[arg(long)]
@@ -54,7 +66,7 @@ pub struct ReplayArguments {
 #[derive(Debug, Args)]
 pub struct PurgeArguments {
     #[command(flatten)]
-    which: Which,
+    which: WhichArgs,
     /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
@@ -71,23 +83,33 @@ pub(crate) const PROGRESS: Shape = Shape {
     ],
 };
 
+impl WhichArgs {
+    async fn connect(&self, session: &Session) -> Result<(Admin, Which), Failed> {
+        let (selection, filter) = (Selection::new(&self.queue, &self.stored_offsets)?, self.filter.to_wire());
+        if selection.count() > 0 && !filter.is_empty() {
+            return Err(Failed::Usage("an address cannot be used with a filter".to_owned()));
+        }
+        let admin = session.client().await?.admin();
+        let (of, stored_offsets) = selection.resolve(&admin).await?;
+        Ok((admin, Which { of, stored_offsets, filter, dry_run: self.dry_run }))
+    }
+}
+
 impl Which {
     fn chosen(&self) -> Chosen {
         if self.stored_offsets.is_empty() {
-            Chosen::Filter(self.filter.to_wire())
+            Chosen::Filter(self.filter.clone())
         } else {
-            Chosen::Offsets(self.stored_offsets.iter().copied().map(Offset).collect())
+            Chosen::Offsets(self.stored_offsets.clone())
         }
     }
 
     /// The stored offsets of the dead letters that are selected now, in ascending order.
     async fn resolve(&self, admin: &Admin) -> Result<Vec<Offset>, Failed> {
         if self.stored_offsets.is_empty() {
-            return Ok(admin
-                .dead_letter_offsets(&self.of.group, &self.of.topic, &self.filter.to_wire())
-                .await?);
+            return Ok(admin.dead_letter_offsets(&self.of.group, &self.of.topic, &self.filter).await?);
         }
-        let specified: BTreeSet<Offset> = self.stored_offsets.iter().copied().map(Offset).collect();
+        let specified: BTreeSet<Offset> = self.stored_offsets.iter().copied().collect();
         let mut existing = Vec::new();
         for offset in specified {
             if self.find(admin, offset).await?.is_some() {
@@ -110,7 +132,7 @@ impl Which {
         if progress.matched >= specified {
             return Ok(());
         }
-        let (Of { topic, group }, matched) = (&self.of, progress.matched);
+        let (Queue { topic, group }, matched) = (&self.of, progress.matched);
         Err(Failed::NotFound(format!(
             "group {group} has only {matched} of the {specified} specified dead letters for topic {topic}"
         )))
@@ -121,7 +143,7 @@ impl Which {
         if progress.matched > 0 {
             return Ok(());
         }
-        let Of { topic, group } = &self.of;
+        let Queue { topic, group } = &self.of;
         admin.queue_group(group).await?;
         if self.stored_offsets.is_empty() {
             return Ok(());
@@ -135,11 +157,10 @@ impl Which {
 /// Sends dead letters again.
 pub(super) async fn replay(session: &Session, arguments: &ReplayArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&PROGRESS)?;
-    let which = &arguments.which;
+    let (admin, which) = arguments.which.connect(session).await?;
     let to = if arguments.republish { ReplayTo::Topic } else { ReplayTo::Group };
     let rate = arguments.rate;
     let (group, topic) = (&which.of.group, &which.of.topic);
-    let admin = session.client().await?.admin();
     let mut run =
         admin.replay_dead_letters_at(group, topic, &which.chosen(), to, rate, which.dry_run).await?;
     let mut reporter = Reporter::new(session, tells_more(session, printer.format), "replayed")?;
@@ -156,14 +177,16 @@ pub(super) async fn replay(session: &Session, arguments: &ReplayArguments) -> Re
 /// Deletes dead letters.
 pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&PROGRESS)?;
-    let which = &arguments.which;
+    let (admin, which) = arguments.which.connect(session).await?;
     let (group, topic, chosen) = (&which.of.group, &which.of.topic, which.chosen());
-    let admin = session.client().await?.admin();
     let mut progress = admin.purge_dead_letters(group, topic, &chosen, true).await?.finish().await?;
     which.check_matched(&admin, progress).await?;
     if !which.dry_run && progress.matched > 0 {
-        let selections =
-            if arguments.yes { vec![chosen] } else { confirm_purge(&admin, which, progress.matched).await? };
+        let selections = if arguments.yes {
+            vec![chosen]
+        } else {
+            confirm_purge(&admin, &which, progress.matched).await?
+        };
         let mut reporter = Reporter::new(session, tells_more(session, printer.format), "deleted")?;
         for chosen in &selections {
             let start = admin.purge_dead_letters(group, topic, chosen, false);
@@ -179,7 +202,7 @@ pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Resu
 
 /// Prompts, and returns the counted dead letters by offset, because a filter can match others by then.
 async fn confirm_purge(admin: &Admin, which: &Which, matched: u64) -> Result<Vec<Chosen>, Failed> {
-    let Of { topic, group } = &which.of;
+    let Queue { topic, group } = &which.of;
     let prompt = |count: u64| {
         let letters = counted(count, "dead letter");
         confirm(&format!("permanently delete {letters} of group {group} and topic {topic}"), false)

@@ -1,12 +1,14 @@
 //! `flotilla dead-letter`: records that a queue group has given up. One is named by its place among the dead letters of its
-//! group and topic, which `list` shows as `stored_offset`.
+//! group and topic, which `list` shows as `stored_offset`, or by its job's address.
 
 pub(crate) mod changes;
+pub(crate) mod selection;
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::filter::DurationCondition;
 use crate::output::{Column, Output, Shape, timestamp};
+use crate::queue::name::{Queue, QueueArgs, address_of};
 use crate::record_writer::{Destination, Writer};
 use crate::schema::decoder::{DecodeOptions, Decoder};
 use crate::session::Session;
@@ -16,48 +18,19 @@ use flotilla_client::queue::admin::{DeadLetter, DeadLetterDetails};
 use flotilla_client::traces::Received;
 use flotilla_client::{Admin, ConsumedRecord, RecordTimes};
 use flotilla_types::plural::{counted, counted_as};
-use flotilla_types::{Offset, Term, TopicName};
+use flotilla_types::{Term, TopicName};
+use selection::{Letter, Selection, letter};
 use serde_json::{Value, json};
 
 /// `flotilla dead-letter`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// List the dead letters of a queue group and topic
+    /// List the dead letters of a queue
     #[command(after_help = LIST_EXAMPLES)]
-    List {
-        #[command(flatten)]
-        of: Of,
-        #[command(flatten)]
-        filter: Filter,
-        /// Maximum number of dead letters to list
-        #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
-        num: usize,
-        /// Print only the records, as `flotilla consume` does: json, csv or a format string such as '%k %v\n'
-        #[arg(
-            short = 'f',
-            long,
-            value_name = "FORMAT",
-            allow_hyphen_values = true,
-            conflicts_with = "output"
-        )]
-        format: Option<String>,
-        #[command(flatten)]
-        output: OutputArgument,
-        #[command(flatten)]
-        decoding: DecodeOptions,
-    },
-    /// Show a dead letter and its record
-    Show {
-        #[command(flatten)]
-        of: Of,
-        /// The stored_offset of the dead letter, as shown by `flotilla dead-letter list`
-        #[arg(value_name = "STORED_OFFSET")]
-        stored_offset: u64,
-        #[command(flatten)]
-        output: OutputArgument,
-        #[command(flatten)]
-        decoding: DecodeOptions,
-    },
+    List(ListArguments),
+    /// Show a dead letter with its record and stack
+    #[command(after_help = SHOW_EXAMPLES)]
+    Show(ShowArguments),
     /// Replay dead letters, so that workers receive them again
     #[command(after_help = REPLAY_EXAMPLES)]
     Replay(changes::ReplayArguments),
@@ -65,7 +38,45 @@ pub enum Command {
     Purge(changes::PurgeArguments),
 }
 
+/// `flotilla dead-letter list`.
+#[derive(Debug, Args)]
+pub struct ListArguments {
+    #[command(flatten)]
+    queue: QueueArgs,
+    #[command(flatten)]
+    filter: Filter,
+    /// Maximum number of dead letters to list
+    #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
+    num: usize,
+    /// Print only the records, as `flotilla consume` does: json, csv or a format string such as '%k %v\n'
+    #[arg(short = 'f', long, value_name = "FORMAT", allow_hyphen_values = true, conflicts_with = "output")]
+    format: Option<String>,
+    #[command(flatten)]
+    output: OutputArgument,
+    #[command(flatten)]
+    decoding: DecodeOptions,
+}
+
+/// `flotilla dead-letter show`.
+#[derive(Debug, Args)]
+pub struct ShowArguments {
+    #[command(flatten)]
+    queue: QueueArgs,
+    /// Address of the job, such as emails/0@3, or the stored_offset that `flotilla dead-letter list` shows
+    #[arg(value_name = "ADDRESS", value_parser = letter)]
+    stored_offset: Option<Letter>,
+    #[command(flatten)]
+    output: OutputArgument,
+    #[command(flatten)]
+    decoding: DecodeOptions,
+}
+
+const SHOW_EXAMPLES: &str = "Examples:
+  flotilla dead-letter show emails/0@3
+  flotilla dead-letter show orders 17 -g billing -o json";
+
 const LIST_EXAMPLES: &str = "Examples:
+  flotilla dead-letter list emails
   flotilla dead-letter list orders -g billing --cause rejected --age '<1h'
   flotilla dead-letter list orders -g billing -o json
   # Copy the records to another topic
@@ -73,24 +84,13 @@ const LIST_EXAMPLES: &str = "Examples:
 
 const REPLAY_EXAMPLES: &str = "Examples:
   # Count the dead letters that would be replayed
-  flotilla dead-letter replay orders -g billing --dry-run
+  flotilla dead-letter replay emails --dry-run
   # Replay those whose reason contains 'timeout', at a limited rate
   flotilla dead-letter replay orders -g billing --reason timeout --rate 50/s
   # Replay two dead letters by stored offset
   flotilla dead-letter replay orders 17 18 -g billing
   # Append a record to the topic again, for all groups
   flotilla dead-letter replay orders 17 -g billing --republish";
-
-/// Whose dead letters.
-#[derive(Debug, Args)]
-pub struct Of {
-    /// Source topic of the records
-    #[arg(add = crate::completion::topics())]
-    topic: String,
-    /// Queue group that dead-lettered the records
-    #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
-    group: String,
-}
 
 /// Which of them.
 #[derive(Debug, Default, Args)]
@@ -99,7 +99,7 @@ pub struct Filter {
     #[arg(long, value_enum, ignore_case = true)]
     cause: Option<Cause>,
     /// Select only dead letters whose reason contains this word
-    #[arg(long, value_name = "WORD", value_parser = word)]
+    #[arg(long, visible_alias = "error", value_name = "WORD", value_parser = word)]
     reason: Option<String>,
     /// Select only dead letters whose record has this correlation-id header
     #[arg(long, value_name = "ID", value_parser = word)]
@@ -111,7 +111,7 @@ pub struct Filter {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Cause {
-    #[value(alias = "max_deliveries")]
+    #[value(aliases = ["max_deliveries", "max-attempts", "max_attempts"])]
     MaxDeliveries,
     Rejected,
     Expired,
@@ -171,56 +171,75 @@ pub(crate) const DEAD_LETTER: Shape = Shape {
         Column::wide("correlation_id", "correlation-id header of the record"),
         Column::wide("schema_id", "schema id of the record, unless it is in a prefix of the value"),
         Column::wide("decoded", "record value as JSON, if it has a schema"),
+        Column::new("address", "address of the job, such as emails/0@3"),
+        Column::wide("stack", "stack or last lines of stderr that the last worker reported"),
     ],
 };
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
-        Command::List { of, filter, num, format, output, decoding } => {
-            let printer = output.printer(&DEAD_LETTER)?;
-            let writer = format.as_deref().map(record_format).transpose()?;
-            let admin = session.client().await?.admin();
-            let (letters, total) =
-                admin.describe_dead_letters(&of.group, &of.topic, &filter.to_wire(), num).await?;
-            let shown = letters.len();
-            if total == 0 {
-                // The group may be misspelt.
-                admin.queue_group(&of.group).await?;
-            }
-            let decoder = Decoder::new(decoding);
-            match writer {
-                Some(writer) => print_records(&admin, &writer.with_decoder(decoder), &letters).await?,
-                // The default table has no values.
-                None if printer.format == Output::Table => {
-                    printer.list(letters.iter().map(detailed_row).collect())?;
-                }
-                None => {
-                    let mut rows = Vec::new();
-                    for details in &letters {
-                        rows.push(decoded_row(&admin, &decoder, details).await?);
-                    }
-                    printer.list(rows)?;
-                }
-            }
-            if shown >= num && total > shown as u64 && tells_more(session, printer.format) {
-                eprintln!("showing {shown} of {}; increase --num to see more", counted(total, "dead letter"));
-            }
-            Ok(())
-        }
-        Command::Show { of, stored_offset, output, decoding } => {
-            let mut printer = output.printer(&DEAD_LETTER)?;
-            let admin = session.client().await?.admin();
-            let details = admin.describe_dead_letter(&of.group, &of.topic, Offset(stored_offset)).await?;
-            // A single dead letter is shown with all of its columns.
-            if printer.format == Output::Table {
-                printer.format = Output::Wide;
-            }
-            printer.one(decoded_row(&admin, &Decoder::new(decoding), &details).await?)
-        }
+        Command::List(arguments) => list(session, arguments).await,
+        Command::Show(arguments) => show(session, arguments).await,
         Command::Replay(arguments) => changes::replay(session, &arguments).await,
         Command::Purge(arguments) => changes::purge(session, &arguments).await,
     }
+}
+
+async fn list(session: &Session, arguments: ListArguments) -> Result<(), Failed> {
+    let ListArguments { queue, filter, num, format, output, decoding } = arguments;
+    let printer = output.printer(&DEAD_LETTER)?;
+    let writer = format.as_deref().map(record_format).transpose()?;
+    let target = queue.target(&[])?;
+    let admin = session.client().await?.admin();
+    let Queue { group, topic } = target.resolve(&admin).await?;
+    let jobs = target.positions.iter().map(|(partition, offset)| format!("job={partition}@{offset} "));
+    let filter: String = jobs.chain([filter.to_wire()]).collect();
+    let (letters, total) = admin.describe_dead_letters(&group, &topic, filter.trim_end(), num).await?;
+    let shown = letters.len();
+    if total == 0 {
+        // The group may be misspelt.
+        admin.queue_group(&group).await?;
+    }
+    let decoder = Decoder::new(decoding);
+    match writer {
+        Some(writer) => print_records(&admin, &writer.with_decoder(decoder), &letters).await?,
+        // The default table has no values.
+        None if printer.format == Output::Table => {
+            printer.list(letters.iter().map(detailed_row).collect())?
+        }
+        None => {
+            let mut rows = Vec::new();
+            for details in &letters {
+                rows.push(decoded_row(&admin, &decoder, details).await?);
+            }
+            printer.list(rows)?;
+        }
+    }
+    if shown >= num && total > shown as u64 && tells_more(session, printer.format) {
+        eprintln!("showing {shown} of {}; increase --num to see more", counted(total, "dead letter"));
+    }
+    Ok(())
+}
+
+async fn show(session: &Session, arguments: ShowArguments) -> Result<(), Failed> {
+    let ShowArguments { mut queue, mut stored_offset, output, decoding } = arguments;
+    let printer = output.printer(&DEAD_LETTER)?;
+    if queue.group.is_some() && stored_offset.is_none() {
+        // The only argument is not a topic, although a topic name can be a number.
+        stored_offset = queue.topic.as_deref().and_then(|text| letter(text).ok());
+        queue.topic.take_if(|_| stored_offset.is_some());
+    }
+    let selection = Selection::new(&queue, stored_offset.as_slice())?;
+    if selection.count() != 1 {
+        let message = "specify one dead letter by its address, such as emails/0@3, or by its stored offset";
+        return Err(Failed::Usage(message.to_owned()));
+    }
+    let admin = session.client().await?.admin();
+    let (Queue { group, topic }, offsets) = selection.resolve(&admin).await?;
+    let latest = offsets.into_iter().max().expect("one dead letter is selected");
+    let details = admin.describe_dead_letter(&group, &topic, latest).await?;
+    printer.details(decoded_row(&admin, &Decoder::new(decoding), &details).await?, "stack")
 }
 
 /// Whether stderr may have more than an error: beside JSON a program may read it.
@@ -300,7 +319,9 @@ async fn decoded_row(admin: &Admin, decoder: &Decoder, details: &DeadLetterDetai
 }
 
 fn detailed_row(details: &DeadLetterDetails) -> Value {
-    row(&details.letter, details.times, details.correlation_id.as_deref())
+    let mut row = row(&details.letter, details.times, details.correlation_id.as_deref());
+    row["stack"] = json!(details.stack);
+    row
 }
 
 pub(crate) fn row(letter: &DeadLetter, times: RecordTimes, correlation_id: Option<&str>) -> Value {
@@ -332,6 +353,8 @@ pub(crate) fn row(letter: &DeadLetter, times: RecordTimes, correlation_id: Optio
         "decoded": null,
         "stored_in": letter.stored_in.as_ref().map(|(topic, partition)| format!("{topic}/{partition}")),
         "stored_offset": letter.stored_offset,
+        "address": address_of(&letter.topic, letter.partition, letter.offset),
+        "stack": null,
     })
 }
 
@@ -339,7 +362,7 @@ pub(crate) fn row(letter: &DeadLetter, times: RecordTimes, correlation_id: Optio
 mod tests {
     use super::*;
     use flotilla_client::queue::admin::Cause as Known;
-    use flotilla_types::PartitionId;
+    use flotilla_types::{Offset, PartitionId};
 
     #[test]
     fn the_filter_is_the_contracts() {

@@ -28,16 +28,23 @@ const COMMANDS: &[(&str, &str)] = &[
     ("group delete", "billing"),
     ("group delete-offsets", "billing --topic orders"),
     ("group explain", "billing"),
+    ("queue create", "orders -g billing"),
+    ("queue list", ""),
+    ("queue send", "emails"),
     ("queue receive", "orders -g billing"),
     ("queue stats", "-g billing"),
     ("queue canary", "-g billing"),
     ("queue describe", "-g billing"),
-    ("queue create", "orders -g billing"),
     ("queue update", "-g billing"),
     ("queue jobs", "orders -g billing"),
     ("queue job", "orders 0:17 -g billing"),
+    ("queue retry", "emails/0@3"),
     ("queue cancel", "orders -g billing --key order-7"),
     ("queue reschedule", "orders -g billing --key order-7 --delay 1h"),
+    ("queue pause", "emails"),
+    ("queue resume", "emails"),
+    ("queue purge", "emails"),
+    ("queue delete", "emails"),
     ("dead-letter list", "orders -g billing"),
     ("dead-letter show", "orders 17 -g billing"),
     ("dead-letter replay", "orders -g billing"),
@@ -81,6 +88,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("node remove", "4 5"),
     ("node can-stop", "2"),
     ("node heal", "2"),
+    ("export", ""),
+    ("apply", "cluster.yaml"),
     ("archive status", ""),
     ("archive list", ""),
     ("archive flush", ""),
@@ -208,6 +217,27 @@ fn the_top_level_help_describes_the_global_options() {
     }
     assert_eq!(help.matches(PRECEDENCE).count(), 1, "{help}");
     assert!(help.contains("FLOTILLA_TOKEN") && help.contains("Exit codes: 0 Success"), "{help}");
+}
+
+#[test]
+fn the_top_level_help_lists_each_command_under_one_heading() {
+    let (root, help) = (Cli::command(), help_of("flotilla --help"));
+    for subcommand in root.get_subcommands() {
+        let line = format!(" {} {}", subcommand.get_name(), subcommand.get_about().unwrap());
+        assert_eq!(help.matches(&line).count(), 1, "{line}: {help}");
+    }
+}
+
+#[test]
+fn examples_precede_the_options() {
+    let root = Cli::command();
+    for (path, subcommand) in subcommands(&root) {
+        if subcommand.get_after_help().is_some_and(|text| text.to_string().contains(EXAMPLES)) {
+            let help = help_of(&format!("flotilla {path} -h"));
+            assert!(help.rfind("Examples:").is_some_and(|at| Some(at) < help.find("Options:")), "{help}");
+        }
+    }
+    assert!(help_of("flotilla consume --help").contains("Examples:"));
 }
 
 #[test]

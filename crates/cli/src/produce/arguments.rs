@@ -2,7 +2,7 @@
 
 use crate::args::{CompressionName, OutputArgument, duration, pair, positive_duration, size};
 use crate::schema::encoder::EncodeOptions;
-use clap::{Args, ValueEnum};
+use clap::{Args, Command, FromArgMatches, ValueEnum};
 use flotilla_client::partitioner::Partitioner;
 use flotilla_client::{ROUTING_KEY, TransactionOptions};
 use flotilla_types::bytesize::ByteSize;
@@ -90,7 +90,7 @@ pub struct Arguments {
     #[arg(long, value_parser = positive_duration, value_name = "TIME", requires = "transactional_id", help_heading = "Transaction options")]
     pub(super) transaction_timeout: Option<Duration>,
     /// Delay delivery to queue workers by this duration. Consumers can read the record immediately
-    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = "Queue options")]
+    #[arg(long, visible_alias = "delay", value_parser = duration, value_name = "TIME", help_heading = "Queue options")]
     pub(super) deliver_after: Option<Duration>,
     /// Dead-letter a record that is not delivered to a worker within this time
     #[arg(long, value_parser = duration, value_name = "TIME", help_heading = "Queue options")]
@@ -114,6 +114,12 @@ fn routing_key(text: &str) -> Result<String, String> {
 }
 
 impl Arguments {
+    /// The defaults of all options.
+    pub(super) fn of_topic(topic: &str) -> Self {
+        let matches = Self::augment_args(Command::new("produce")).get_matches_from(["produce", "--", topic]);
+        Self::from_arg_matches(&matches).expect("only the topic is required")
+    }
+
     /// Warnings about options that cannot have their usual effect.
     pub(super) fn ineffective_options(&self) -> Vec<String> {
         let mut found = Vec::new();

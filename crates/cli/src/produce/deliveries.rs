@@ -24,6 +24,14 @@ pub(super) struct Origin {
     pub line: usize,
 }
 
+/// The line that is printed for each stored record.
+pub(super) enum Line {
+    /// The partition and the offset, separated by a tab.
+    Columns,
+    /// The address in this topic.
+    Address(String),
+}
+
 struct InFlight {
     origin: Origin,
     bytes: usize,
@@ -38,6 +46,7 @@ pub(super) struct Deliveries {
     committed: Option<Summary>,
     /// The lines of `--print-deliveries` that have not been printed yet.
     output: Option<BufWriter<SpooledTempFile>>,
+    line: Line,
     prints_traces: bool,
     last_trace: Option<TraceId>,
     has_reported_failure: bool,
@@ -46,12 +55,13 @@ pub(super) struct Deliveries {
 }
 
 impl Deliveries {
-    pub fn new(prints_offsets: bool, prints_traces: bool) -> Self {
+    pub fn new(line: Option<Line>, prints_traces: bool) -> Self {
         Self {
             in_flight: VecDeque::new(),
             acknowledged: Summary::default(),
             committed: None,
-            output: prints_offsets.then(|| BufWriter::new(SpooledTempFile::new(SPOOL_MAX_BYTES))),
+            output: line.is_some().then(|| BufWriter::new(SpooledTempFile::new(SPOOL_MAX_BYTES))),
+            line: line.unwrap_or(Line::Columns),
             prints_traces,
             last_trace: None,
             has_reported_failure: false,
@@ -165,7 +175,11 @@ impl Deliveries {
             eprintln!("trace {trace}: partition {partition} from offset {offset}");
         }
         let Some(output) = &mut self.output else { return Ok(()) };
-        writeln!(output, "{partition}\t{offset}").map_err(spool_error)
+        match &self.line {
+            Line::Columns => writeln!(output, "{partition}\t{offset}"),
+            Line::Address(topic) => writeln!(output, "{topic}/{partition}@{offset}"),
+        }
+        .map_err(spool_error)
     }
 
     /// After an error, nothing more is printed.

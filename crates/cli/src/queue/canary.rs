@@ -1,5 +1,6 @@
 //! `flotilla queue canary`: compares the results of a group's stable and canary workers.
 
+use super::name::GroupArgs;
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
@@ -14,9 +15,8 @@ use std::time::Duration;
 /// `flotilla queue canary`.
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Queue group id
-    #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
-    group: String,
+    #[command(flatten)]
+    queue: GroupArgs,
     #[command(flatten)]
     output: OutputArgument,
 }
@@ -42,12 +42,12 @@ pub(crate) const SIDE: Shape = Shape {
 
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&SIDE)?;
-    let (admin, group) = (session.client().await?.admin(), &arguments.group);
+    let (admin, group) = (session.client().await?.admin(), arguments.queue.group());
     let share = admin.queue_group_with_settings(group).await?.1.canary;
     if share.is_none() {
         warn(&format!(
             "queue group {group} has no canary share; set one with `{}`",
-            flotilla_types::shell::command("group update", &[group.as_str()], &[("--canary", Some("5%"))])
+            flotilla_types::shell::command("group update", &[group], &[("--canary", Some("5%"))])
         ));
     }
     let (mut stable, mut canary) = (Vec::new(), Vec::new());

@@ -1,6 +1,6 @@
 //! `flotilla queue cancel`: prevents future deliveries of jobs.
 
-use super::selection::{ChangeArgs, QueueArgs, SelectorArgs};
+use super::selection::{ChangeArgs, SelectorArgs, no_match};
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
@@ -13,15 +13,12 @@ use serde_json::json;
 
 /// `flotilla queue cancel`.
 #[derive(Debug, Args)]
-#[command(group(SelectorArgs::required()))]
 #[command(after_help = "Examples:
-  flotilla queue cancel reminders -g mail --key order-7
-  flotilla queue cancel reminders -g mail --message-id reminder-7
+  flotilla queue cancel reminders --key order-7
+  flotilla queue cancel reminders --message-id reminder-7
   flotilla queue cancel reminders -g mail --where 'headers.tenant == \"acme\"' --dry-run
-  flotilla queue cancel reminders -g mail --offset 3:1042")]
+  flotilla queue cancel reminders/3@1042")]
 pub struct Arguments {
-    #[command(flatten)]
-    queue: QueueArgs,
     #[command(flatten)]
     selector: SelectorArgs,
     #[command(flatten)]
@@ -46,13 +43,14 @@ pub(crate) const CANCELLED: Shape = Shape {
 };
 
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
-    let Arguments { queue, change: change @ ChangeArgs { dry_run, .. }, .. } = arguments;
+    let Arguments { change: change @ ChangeArgs { dry_run, .. }, .. } = arguments;
     let printer = arguments.output.printer(&CANCELLED)?;
-    let target = arguments.selector.selector()?.expect("clap requires a selector");
+    let (target, selector) = arguments.selector.required_selection()?;
     let admin = session.client().await?.admin();
+    let queue = target.resolve(&admin).await?;
     let mut progress = session.progress(if *dry_run { "matched" } else { "cancelled" });
     let total = admin
-        .cancel_records_with(&queue.group, &queue.topic, &target, change.options(), |total| {
+        .cancel_records_with(&queue.group, &queue.topic, &selector, change.options(), |total| {
             progress.tick_with(total.cancelled);
         })
         .await?;
@@ -66,7 +64,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         "covers_leased": total.covers_leased,
     }))?;
     if cancelled + leased + pending_commit + replayed + archiving == 0 {
-        return Err(queue.no_match("cancelled"));
+        return Err(no_match(&queue, "cancelled"));
     }
     warn_all(warnings(total, *dry_run));
     Ok(())

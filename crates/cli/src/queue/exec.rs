@@ -8,6 +8,7 @@ mod processes;
 mod runner;
 mod shutdown;
 mod status;
+mod stderr_tail;
 mod watchdog;
 
 use super::receive::Arguments;

@@ -1,28 +1,28 @@
-//! `flotilla queue jobs` and `job`: records with their state in a queue group.
+//! `flotilla queue jobs`, `job` and `retry`: records with their state in a queue group.
 
-use super::selection::{QueueArgs, SelectorArgs};
+use super::name::{Queue, QueueArgs, Target, address_of};
+use super::selection::SelectorArgs;
 use crate::args::OutputArgument;
 use crate::exit::Failed;
-use crate::output::{Column, Output, Shape, timestamp};
+use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
+use crate::warnings::warn;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use flotilla_client::queue::admin::{Job, JobQuery, JobState};
-use flotilla_input::position::partition_offset;
+use flotilla_input::position::{Address, address};
 use flotilla_types::plural::counted;
-use flotilla_types::{Offset, PartitionId};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 /// `flotilla queue jobs`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  flotilla queue jobs reminders -g mail --state running,retrying
-  flotilla queue jobs reminders -g mail --message-id reminder-7 -o json
+  flotilla queue jobs reminders --state running,retrying
+  flotilla queue jobs reminders --message-id reminder-7 -o json
   flotilla queue jobs reminders -g mail --where 'headers.tenant == \"acme\"' -n 1000")]
 pub struct ListArguments {
-    #[command(flatten)]
-    queue: QueueArgs,
     #[command(flatten)]
     selector: SelectorArgs,
     /// List only the jobs in these states (comma-separated)
@@ -37,15 +37,43 @@ pub struct ListArguments {
 
 /// `flotilla queue job`.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  flotilla queue job emails/0@3
+  flotilla queue job orders/2@17 -g billing -o json")]
 pub struct GetArguments {
     #[command(flatten)]
     queue: QueueArgs,
-    /// Position of the record, such as 3:1042
-    #[arg(value_name = "PARTITION:OFFSET", value_parser = partition_offset)]
-    position: (PartitionId, Offset),
+    /// Address of the job, such as emails/0@3, or PARTITION:OFFSET. NAME can be omitted before an address
+    #[arg(value_parser = address)]
+    address: Option<Address>,
     #[command(flatten)]
     output: OutputArgument,
 }
+
+/// `flotilla queue retry`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  flotilla queue retry emails emails/0@3 emails/0@4
+  flotilla queue retry orders/2@17 -g billing
+  # Retry all dead jobs
+  flotilla dead-letter replay emails")]
+pub struct RetryArguments {
+    #[command(flatten)]
+    queue: QueueArgs,
+    /// Addresses of the jobs, such as emails/0@3, or PARTITION:OFFSET. NAME can be omitted before an address
+    #[arg(value_name = "ADDRESS", value_parser = address)]
+    addresses: Vec<Address>,
+    #[command(flatten)]
+    output: OutputArgument,
+}
+
+pub(crate) const RETRIED: Shape = Shape {
+    what: "a job that is now due",
+    columns: &[
+        Column::new("address", "address of the job"),
+        Column::new("previous_state", "DEAD, RETRYING, DELAYED or WAITING"),
+    ],
+};
 
 pub(crate) const JOB: Shape = Shape {
     what: "a record with its state in a queue group",
@@ -73,6 +101,8 @@ pub(crate) const JOB: Shape = Shape {
         ),
         Column::wide("enqueued", "time when the record was stored"),
         Column::wide("trace_id", "id of the trace in which the record was produced"),
+        Column::new("address", "address of the job, such as emails/0@3"),
+        Column::wide("stack", "start of the stack or the stderr of the last failed attempt"),
     ],
 };
 
@@ -90,12 +120,15 @@ fn state() -> impl TypedValueParser<Value = JobState> {
 }
 
 pub(super) async fn list(session: &Session, arguments: &ListArguments) -> Result<(), Failed> {
-    let ListArguments { queue: QueueArgs { topic, group }, num, .. } = arguments;
+    let num = &arguments.num;
     let printer = arguments.output.printer(&JOB)?;
     let mut query = JobQuery::default();
-    query.selector = arguments.selector.selector()?;
+    let (target, selector) = arguments.selector.selection()?;
+    query.selector = selector;
     query.states.clone_from(&arguments.states);
-    let mut page = session.client().await?.admin().list_jobs(group, topic, &query, *num as usize).await?;
+    let admin = session.client().await?.admin();
+    let Queue { group, topic } = target.resolve(&admin).await?;
+    let mut page = admin.list_jobs(&group, &topic, &query, *num as usize).await?;
     page.jobs.sort_by_key(|job| (job.partition, job.offset));
     printer.list(page.jobs.iter().map(row).collect())?;
     if page.next_page_token.is_some() && session.shows_progress() && !printer.format.is_json() {
@@ -105,20 +138,53 @@ pub(super) async fn list(session: &Session, arguments: &ListArguments) -> Result
 }
 
 pub(super) async fn get(session: &Session, arguments: &GetArguments) -> Result<(), Failed> {
-    let (QueueArgs { topic, group }, (partition, offset)) = (&arguments.queue, arguments.position);
-    let mut printer = arguments.output.printer(&JOB)?;
-    // A single job is shown with all of its columns.
-    if printer.format == Output::Table {
-        printer.format = Output::Wide;
-    }
-    let job = session.client().await?.admin().get_job(group, topic, partition, offset).await?;
-    printer.one(row(&job))?;
+    let printer = arguments.output.printer(&JOB)?;
+    let target = addressed(&arguments.queue, arguments.address.as_slice())?;
+    let [(partition, offset)] = target.positions[..] else {
+        return Err(Failed::Usage("specify one address; `flotilla queue jobs` accepts several".to_owned()));
+    };
+    let admin = session.client().await?.admin();
+    let Queue { group, topic } = target.resolve(&admin).await?;
+    let job = admin.get_job(&group, &topic, partition, offset).await?;
+    printer.details(row(&job), "stack")?;
     if job.state == JobState::Unknown {
         return Err(Failed::NotFound(format!(
             "partition {topic}/{partition} has no record at offset {offset}"
         )));
     }
     Ok(())
+}
+
+/// Tries every job, and fails with the first error.
+pub(super) async fn retry(session: &Session, arguments: &RetryArguments) -> Result<(), Failed> {
+    let printer = arguments.output.printer(&RETRIED)?;
+    let target = addressed(&arguments.queue, &arguments.addresses)?;
+    let admin = session.client().await?.admin();
+    let Queue { group, topic } = target.resolve(&admin).await?;
+    let (mut rows, mut first_error, mut seen) = (Vec::new(), None, BTreeSet::new());
+    for &(partition, offset) in target.positions.iter().filter(|position| seen.insert(**position)) {
+        let address = address_of(&topic, partition, offset);
+        match admin.retry_job(&group, &topic, partition, offset).await {
+            Ok(state) => rows.push(json!({ "address": address, "previous_state": state.name() })),
+            Err(error) if first_error.is_some() => warn(&format!("{address}: {error}")),
+            Err(error) => first_error = Some(error),
+        }
+    }
+    if !rows.is_empty() {
+        printer.list(rows)?;
+    }
+    first_error.map_or(Ok(()), |error| Err(error.into()))
+}
+
+fn addressed(queue: &QueueArgs, addresses: &[Address]) -> Result<Target, Failed> {
+    let target = queue.target(addresses)?;
+    if target.positions.is_empty() {
+        let failed = Failed::Usage("no job is specified; add its address, such as emails/0@3".to_owned());
+        return Err(
+            failed.hinted("`flotilla queue jobs NAME` lists the jobs with their addresses".to_owned())
+        );
+    }
+    Ok(target)
 }
 
 fn row(job: &Job) -> Value {
@@ -137,5 +203,7 @@ fn row(job: &Job) -> Value {
         "cancel_requested": job.cancel_requested,
         "enqueued": timestamp(job.enqueued),
         "trace_id": job.trace_id,
+        "address": address_of(&job.topic, job.partition, job.offset),
+        "stack": job.stack,
     })
 }

@@ -1,10 +1,13 @@
-//! Describes when the attempts of a failing job end, and whether the job is lost then.
+//! Notes on a group's policy: when the attempts of a failing job end, whether it is lost then, and what differs from a
+//! request.
 
+use super::fields::Field;
 use crate::escape::shell;
 use flotilla_client::queue::admin::{QueueGroup, QueuePolicy, QueueSettings};
 use flotilla_types::duration;
 use flotilla_types::plural::counted;
 use flotilla_types::queue_settings::Setting;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The average sum of the backoffs between a job's first and last attempt, rounded to a readable unit.
@@ -26,7 +29,7 @@ pub(super) fn retry_window(policy: &QueuePolicy) -> Option<String> {
 
 pub(super) fn attempts(policy: &QueuePolicy, settings: &QueueSettings) -> Option<String> {
     Some(format!(
-        "a job that keeps failing is {} after {} and about {} of backoff; to outlast a longer outage, increase --max-deliveries or --backoff-initial",
+        "a job that keeps failing is {} after {} and about {} of backoff; to outlast a longer outage, increase --max-attempts or --backoff",
         if discards(policy, settings) { "discarded" } else { "dead-lettered" },
         counted(policy.max_deliveries?, "attempt"),
         retry_window(policy)?,
@@ -59,6 +62,31 @@ pub(super) fn missing_protection(
     })
 }
 
+/// A warning for each requested topic, policy field and setting that an existing group does not have.
+pub(super) fn ignored(
+    group: &QueueGroup,
+    settings: &QueueSettings,
+    (topics, policy, requested): (&[String], &QueuePolicy, &BTreeMap<&str, String>),
+) -> Vec<String> {
+    let exists = format!("has no effect: queue group {} already exists", group.group_id);
+    let fields = Field::all().filter_map(|field| {
+        let actual = field.text(&group.policy).unwrap_or_else(|| "the default".to_owned());
+        Some((format!("--{}", field.flag()), field.text(policy)?, actual))
+    });
+    let others = Setting::all().filter_map(|info| {
+        let actual = settings.get(info.name).unwrap_or_else(|| info.default.to_owned());
+        Some((info.name.to_owned(), requested.get(info.name)?.clone(), actual))
+    });
+    let differing = fields.chain(others).filter(|(_, requested, actual)| requested != actual);
+    let missing = topics.iter().filter(|topic| !group.topics.contains(topic));
+    missing
+        .map(|topic| format!("topic {topic} {exists} without it"))
+        .chain(
+            differing.map(|(name, requested, actual)| format!("{name} {requested} {exists} with {actual}")),
+        )
+        .collect()
+}
+
 fn discards(policy: &QueuePolicy, settings: &QueueSettings) -> bool {
     is_disabled(settings, "dead_letters") && policy.dead_letter_topic.is_none()
 }
@@ -70,6 +98,24 @@ fn is_disabled(settings: &QueueSettings, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_requested_value_that_differs_has_a_warning() {
+        let mut policy = QueuePolicy::default();
+        for field in Field::all() {
+            let default = field.name_and_default().1;
+            field.set(&mut policy, if default.is_empty() { "dead" } else { default }).unwrap();
+        }
+        let requested: BTreeMap<_, _> = Setting::all().map(|info| (info.name, "other".to_owned())).collect();
+        let defaults = Setting::all().map(|info| (info.name, info.default.to_owned())).collect();
+        let (topics, settings) = (vec!["a".to_owned()], QueueSettings::default());
+        let empty =
+            QueueGroup { group_id: "g".to_owned(), topics: Vec::new(), policy: QueuePolicy::default() };
+        let warnings = ignored(&empty, &settings, (&topics, &policy, &requested));
+        assert_eq!(warnings.len(), 1 + Field::all().count() + requested.len(), "{warnings:?}");
+        let equal = QueueGroup { topics: topics.clone(), policy: policy.clone(), ..empty };
+        assert_eq!(ignored(&equal, &settings, (&topics, &policy, &defaults)), [""; 0]);
+    }
 
     #[test]
     fn the_retry_window_is_the_average_sum_of_the_backoffs() {

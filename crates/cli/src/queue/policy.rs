@@ -1,14 +1,18 @@
 //! `flotilla queue describe`, `create` and `update`: a queue group's policy, the same in all its topics.
 
+use super::fields::{self, Field, backoff, lease, multiplier, share};
+use super::name::{GroupArgs, take_group};
 use super::notes;
 use super::settings::{self, SettingArgs, flag_name};
-use crate::args::{OutputArgument, duration};
+use crate::args::{OutputArgument, partition_count, replication_factor};
+use crate::confirm::visible;
 use crate::exit::Failed;
 use crate::output::{Column, Output, Printer, Shape};
 use crate::session::Session;
 use crate::warnings;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
+use flotilla_client::NewTopic;
 use flotilla_client::queue::admin::{QueueGroup, QueuePolicy, QueueSettings, Share};
 use flotilla_types::{Reason, duration as durations, limits};
 use serde_json::{Value, json};
@@ -18,9 +22,8 @@ use std::time::Duration;
 /// `flotilla queue describe`.
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
-    /// Queue group id
-    #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
-    group: String,
+    #[command(flatten)]
+    queue: GroupArgs,
     #[command(flatten)]
     output: OutputArgument,
 }
@@ -30,23 +33,32 @@ pub struct DescribeArguments {
 #[command(after_help = format!("{}
 
 Examples:
-  flotilla queue create orders -g billing --max-deliveries 10 --backoff-max 1h --order key
+  # Create the topic emails and a group of the same name
+  flotilla queue create emails --partitions 1 --max-attempts 3
+  # Add a group to an existing topic
+  flotilla queue create orders -g billing --max-attempts 10 --backoff-max 1h --order key
   # Deliver only records whose routing key starts with eu
   flotilla queue create orders -g billing-eu --route 'eu.#'
   # Deliver urgent records first, and share the workers between tenants
   flotilla queue create jobs -g render --priority-by header:priority --fair-by header:tenant", settings::help()))]
 pub struct CreateArguments {
-    /// Topics that the group receives records from
-    #[arg(required = true, add = crate::completion::topics())]
+    /// Queue name, or with --group the existing topics that the group receives jobs from
+    #[arg(value_name = "NAME", required_unless_present = "group", add = crate::completion::topics())]
     topics: Vec<String>,
-    /// Id of the new queue group
+    /// Id of the new queue group [default: NAME]
     #[arg(short = 'g', long, value_name = "GROUP")]
-    group: String,
+    group: Option<String>,
+    /// Number of partitions of the queue's new topic [default: the cluster's default]
+    #[arg(short = 'p', long, value_parser = partition_count(), value_name = "COUNT")]
+    partitions: Option<u32>,
+    /// Number of replicas per partition of the queue's new topic [default: the cluster's default]
+    #[arg(short = 'r', long, value_parser = replication_factor(), value_name = "COUNT")]
+    replication_factor: Option<u32>,
     #[command(flatten)]
     policy: PolicyArgs,
     #[command(flatten)]
     settings: SettingArgs,
-    /// Do not fail if the group already exists, and leave it unchanged
+    /// Do not fail if the group already exists. It is unchanged, and each setting that differs causes a warning
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]
@@ -56,18 +68,18 @@ pub struct CreateArguments {
 /// `flotilla queue update`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  flotilla queue update -g billing --lease-duration 2m --unset order
+  flotilla queue update emails --lease 2m --unset order
   # Keep the unprocessed and failed jobs of a group that a Kafka client created
   flotilla queue update -g billing --set hold_retention=true --set dead_letters=true
   # Add a topic to the group
   flotilla queue update payments -g billing")]
 pub struct UpdateArguments {
-    /// Topics to add to the group
-    #[arg(add = crate::completion::topics())]
+    /// Queue name, or with --group the topics to add to the group
+    #[arg(value_name = "NAME", required_unless_present = "group", add = crate::completion::topics())]
     topics: Vec<String>,
-    /// Queue group id. Its workers keep their leased records
+    /// Queue group id. Its workers keep their leased records [default: NAME]
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
-    group: String,
+    group: Option<String>,
     #[command(flatten)]
     policy: PolicyArgs,
     #[command(flatten)]
@@ -83,11 +95,11 @@ pub struct UpdateArguments {
 #[derive(Debug, Default, Args)]
 struct PolicyArgs {
     /// Lease duration for workers that do not request their own, from 100ms to 12h. New groups default to 30s
-    #[arg(long, value_parser = lease, value_name = "TIME")]
+    #[arg(long, visible_alias = "lease", value_parser = lease, value_name = "TIME")]
     lease_duration: Option<Duration>,
     /// Number of failed delivery attempts after which a record is dead-lettered, from 1 to 1000. New groups default to
     /// 5
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::QUEUE_DELIVERIES_MAX)))]
+    #[arg(long, visible_alias = "max-attempts", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::QUEUE_DELIVERIES_MAX)))]
     max_deliveries: Option<u32>,
     /// Maximum number of in-flight records per partition, from 1 to 10000. New groups default to 2000
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::QUEUE_IN_FLIGHT_MAX)))]
@@ -97,10 +109,10 @@ struct PolicyArgs {
     #[arg(long, value_enum, ignore_case = true)]
     order: Option<Order>,
     /// Retry backoff after a record's first failure. New groups default to 1s
-    #[arg(long, value_parser = pause, value_name = "TIME")]
+    #[arg(long, visible_alias = "backoff", value_parser = backoff, value_name = "TIME")]
     backoff_initial: Option<Duration>,
     /// Maximum retry backoff, up to 7d. New groups default to 5m
-    #[arg(long, value_parser = pause, value_name = "TIME")]
+    #[arg(long, value_parser = backoff, value_name = "TIME")]
     backoff_max: Option<Duration>,
     /// Factor by which the backoff grows after each failure, from 1 to 100. New groups default to 2
     #[arg(long, value_parser = multiplier, value_name = "NUMBER")]
@@ -120,21 +132,6 @@ struct PolicyArgs {
 enum Order {
     None,
     Key,
-}
-
-/// The fields of the policy, by the names of the flags.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Field {
-    LeaseDuration,
-    MaxDeliveries,
-    MaxInFlight,
-    Order,
-    BackoffInitial,
-    BackoffMax,
-    BackoffMultiplier,
-    BackoffJitter,
-    DeadLetterTopic,
-    DeadLetterCopyValue,
 }
 
 pub(crate) const POLICY: Shape = Shape {
@@ -175,35 +172,6 @@ pub(crate) const POLICY: Shape = Shape {
     ],
 };
 
-fn time(text: &str, least: Duration, most: Duration) -> Result<Duration, String> {
-    let time = duration(text)?;
-    if (least..=most).contains(&time) {
-        return Ok(time);
-    }
-    Err(format!("expected {} to {}", durations::format(least), durations::format(most)))
-}
-
-fn lease(text: &str) -> Result<Duration, String> {
-    time(text, limits::QUEUE_LEASE_MIN, limits::QUEUE_LEASE_MAX)
-}
-
-fn pause(text: &str) -> Result<Duration, String> {
-    time(text, Duration::ZERO, limits::QUEUE_DELAY_MAX)
-}
-
-fn number(text: &str, least: f64, most: f64) -> Result<f64, String> {
-    let number = text.parse::<f64>().ok().filter(|number| (least..=most).contains(number));
-    number.ok_or_else(|| format!("expected {least} to {most}"))
-}
-
-fn multiplier(text: &str) -> Result<f64, String> {
-    number(text, 1.0, limits::QUEUE_MULTIPLIER_MAX)
-}
-
-fn share(text: &str) -> Result<f64, String> {
-    number(text, 0.0, 1.0)
-}
-
 impl PolicyArgs {
     /// The policy with the settings of the command line in place of its own.
     fn over(&self, policy: QueuePolicy) -> Result<QueuePolicy, Failed> {
@@ -231,33 +199,11 @@ impl PolicyArgs {
     }
 }
 
-impl Field {
-    fn is_set(self, policy: &QueuePolicy) -> bool {
-        let mut without = policy.clone();
-        self.unset(&mut without);
-        without != *policy
-    }
-
-    fn unset(self, policy: &mut QueuePolicy) {
-        match self {
-            Self::LeaseDuration => policy.lease_duration = None,
-            Self::MaxDeliveries => policy.max_deliveries = None,
-            Self::MaxInFlight => policy.max_in_flight = None,
-            Self::Order => policy.order_by_key = None,
-            Self::BackoffInitial => policy.backoff_initial = None,
-            Self::BackoffMax => policy.backoff_max = None,
-            Self::BackoffMultiplier => policy.backoff_multiplier = None,
-            Self::BackoffJitter => policy.backoff_jitter = None,
-            Self::DeadLetterTopic => policy.dead_letter_topic = None,
-            Self::DeadLetterCopyValue => policy.dead_letter_copy_value = None,
-        }
-    }
-}
-
 /// Parses a field of the policy or a setting.
 fn unset_name() -> impl TypedValueParser<Value = String> {
     let fields = Field::value_variants().iter().filter_map(ValueEnum::to_possible_value);
-    PossibleValuesParser::new(fields.chain(settings::names())).map(|name: String| flag_name(&name))
+    PossibleValuesParser::new(fields.chain(settings::names()))
+        .map(|name: String| Field::from_str(&name, true).map_or_else(|_| flag_name(&name), Field::flag))
 }
 
 /// Prints a group. Below a table, notes on stderr describe what happens to a failing job.
@@ -279,19 +225,39 @@ fn print(
 pub(super) async fn describe(session: &Session, arguments: &DescribeArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&POLICY)?;
     let admin = session.client().await?.admin();
-    let (group, settings) = admin.queue_group_with_settings(&arguments.group).await?;
+    let (group, settings) = admin.queue_group_with_settings(arguments.queue.group()).await?;
     warnings::of_queue_group(&admin, &group.group_id).await;
     print(session, printer, &group, &settings, notes::missing_protection(&group, &settings, &[]))
 }
 
-/// Makes a group.
+/// Creates a group, and for a single name also its topic.
 pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&POLICY)?;
-    let CreateArguments { topics, group, .. } = arguments;
+    let CreateArguments { partitions, replication_factor, .. } = *arguments;
+    let mut topics = arguments.topics.clone();
+    let group = &take_group(&mut topics, arguments.group.as_deref())?;
     let policy = arguments.policy.over(QueuePolicy::default())?;
     let changes = arguments.settings.changes(&[])?;
+    let requested = arguments.settings.requested()?;
+    let has_counts = partitions.or(replication_factor).is_some();
+    if topics.is_empty() {
+        // A group that the cluster refuses would leave its topic behind.
+        fields::check(&policy, |name| requested.get(name).cloned()).map_err(Failed::Usage)?;
+    } else if has_counts {
+        return Err(Failed::Usage(
+            "--partitions and --replication-factor require a single name; a group with -g uses existing topics"
+                .to_owned(),
+        ));
+    }
     let admin = session.client().await?.admin();
-    let (created, settings) = match admin.create_queue_group_with(group, topics, &policy, &changes).await {
+    let result = if topics.is_empty() {
+        topics.push(group.clone());
+        let topic = NewTopic::new(group, partitions.unwrap_or(0), replication_factor.unwrap_or(0));
+        admin.create_queue_with(&topic, &policy, &changes).await
+    } else {
+        admin.create_queue_group_with(group, &topics, &policy, &changes).await
+    };
+    let (created, settings) = match result {
         Err(error) if error.reason() == Some(Reason::AlreadyExists) => {
             let (existing, settings) = admin.queue_group_with_settings(group).await?;
             match notes::missing_protection(&existing, &settings, arguments.settings.assignments()) {
@@ -299,10 +265,14 @@ pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Re
                 Some(hint) => return Err(Failed::from(error).hinted(hint)),
                 None => return Err(error.into()),
             }
+            warnings::warn_all(notes::ignored(&existing, &settings, (&topics, &policy, &requested)));
             (existing, settings)
         }
         result => result?,
     };
+    if has_counts && let Some(topic) = visible(admin.topic(group).await)? {
+        warnings::of_topic_counts(&topic, partitions, replication_factor);
+    }
     warnings::of_queue_group(&admin, group).await;
     print(session, printer, &created, &settings, None)
 }
@@ -310,7 +280,8 @@ pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Re
 /// Changes a group's policy, or gives it more topics.
 pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&POLICY)?;
-    let UpdateArguments { topics, group, unset, .. } = arguments;
+    let (mut topics, unset) = (arguments.topics.clone(), &arguments.unset);
+    let group = &take_group(&mut topics, arguments.group.as_deref())?;
     let specified = arguments.policy.over(QueuePolicy::default())?;
     let changes = arguments.settings.changes(unset)?;
     if specified == QueuePolicy::default() && changes.is_empty() && unset.is_empty() && topics.is_empty() {
@@ -325,11 +296,11 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     for name in unset {
         if let Ok(field) = Field::from_str(name, false) {
             field.unset(&mut policy);
-            overridden.extend(field.is_set(&specified).then(|| name.clone()));
+            overridden.extend(field.text(&specified).map(|_| name.clone()));
         }
     }
     let (updated, settings) =
-        admin.update_queue_group_with(group, topics, &arguments.policy.over(policy)?, &changes).await?;
+        admin.update_queue_group_with(group, &topics, &arguments.policy.over(policy)?, &changes).await?;
     for name in overridden.iter().filter(|name| unset.contains(name)) {
         warnings::of_ignored_unset(name);
     }
@@ -376,7 +347,7 @@ mod tests {
     fn values_that_cannot_be_are_refused_with_what_can() {
         assert_eq!(lease("2m"), Ok(Duration::from_secs(120)));
         assert_eq!(lease("13h").unwrap_err(), "expected 100ms to 12h");
-        assert_eq!(pause("8d").unwrap_err(), "expected 0ms to 7d");
+        assert_eq!(backoff("8d").unwrap_err(), "expected 0ms to 7d");
         assert_eq!((multiplier("1.5"), share("0")), (Ok(1.5), Ok(0.0)));
         for slip in ["0.5", "NaN", "x", ""] {
             assert_eq!(multiplier(slip).unwrap_err(), "expected 1 to 100", "{slip:?}");

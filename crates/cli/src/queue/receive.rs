@@ -10,6 +10,7 @@
 //! After a stop signal, or when stdout is closed, unprocessed records are released to other workers.
 
 use super::exec::options::{JobOptions, duration_in};
+use super::name::{take_group, topics_of};
 use super::worker::{
     CLOSE_TIMEOUT, Membership, POLL_INTERVAL, has_failed, print_hints, print_notices, start, unconfirmed,
     write,
@@ -37,7 +38,8 @@ the same as the group's. Without them, the worker uses the group's filter.
 
 With --exec, the shell command receives the value on stdin, or the record as formatted by --format or \
 --output json. Its environment contains RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT, \
-RECORD_ROUTING_KEY, RECORD_CORRELATION_ID and RECORD_JOB_ID.
+RECORD_ROUTING_KEY, RECORD_CORRELATION_ID and RECORD_JOB_ID. Its stderr is copied to the worker's, and \
+the last lines are stored with a failed attempt, where `flotilla queue job` shows them.
 
 A job is the shell command with all its descendants. It is terminated if it exceeds --job-timeout or loses its \
 lease. On the first SIGINT or SIGTERM, the worker waits for running jobs. The second terminates them, and the third \
@@ -50,6 +52,8 @@ Exit codes of the shell command:
   75 or other   retry the record after a backoff
 
 Examples:
+  # Run a command for each job of a queue
+  flotilla queue receive emails --exec ./send
   # Preview up to 10 records, which stay in the queue
   flotilla queue receive orders -g billing
   # Print and acknowledge records until interrupted
@@ -65,8 +69,8 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, mut_arg("output", |output| output.short('o')))]
 pub struct Arguments {
-    /// Topics to receive records from
-    #[arg(required = true, add = crate::completion::topics())]
+    /// Queue name, or with --group the topics to receive records from
+    #[arg(value_name = "NAME", required_unless_present = "group", add = crate::completion::topics())]
     pub(super) topics: Vec<String>,
     #[command(flatten)]
     pub(super) membership: Membership,
@@ -88,7 +92,7 @@ pub struct Arguments {
     pub(super) idle_timeout: Option<Duration>,
     /// Lease duration, from 1s to 12h. If the worker crashes, its records are redelivered after this time [default: the
     /// group's lease duration]
-    #[arg(long, value_parser = lease, value_name = "TIME", allow_hyphen_values = true)]
+    #[arg(long, visible_alias = "lease", value_parser = lease, value_name = "TIME", allow_hyphen_values = true)]
     pub(super) lease_duration: Option<Duration>,
     #[command(flatten)]
     pub(super) jobs: JobOptions,
@@ -126,7 +130,7 @@ enum Ending {
 }
 
 /// Runs the command.
-pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
+pub(super) async fn run(session: &Session, mut arguments: Arguments) -> Result<(), Failed> {
     let destination = if arguments.exec.is_some() { Destination::Job } else { Destination::stdout() };
     let writer = arguments.printing.writer_to(destination)?;
     if let Some(letter) = writer.uses(&['e', 'x', 'y']) {
@@ -136,6 +140,13 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     }
     // Prints the warnings once, although a preview may start both a consumer and a worker.
     arguments.membership.filter.filter()?;
+    let group = take_group(&mut arguments.topics, arguments.membership.specified_group.as_deref())?;
+    if arguments.topics.is_empty() {
+        let topics = topics_of(&session.client().await?.admin(), &group).await?;
+        arguments.topics = topics.unwrap_or_else(|| vec![group.clone()]);
+    }
+    arguments.membership.group = group;
+    let arguments = &arguments;
     if let Some(command) = &arguments.exec {
         return exec::run(session, arguments, command, writer).await;
     }

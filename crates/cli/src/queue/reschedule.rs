@@ -1,6 +1,6 @@
 //! `flotilla queue reschedule`: changes the due time of jobs.
 
-use super::selection::{ChangeArgs, QueueArgs, SelectorArgs};
+use super::selection::{ChangeArgs, SelectorArgs, no_match};
 use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
@@ -15,15 +15,11 @@ use std::time::Duration;
 
 /// `flotilla queue reschedule`.
 #[derive(Debug, Args)]
-#[command(group(SelectorArgs::required()))]
 #[command(group(ArgGroup::new("due").required(true).args(["delay", "at"])))]
 #[command(after_help = "Examples:
-  flotilla queue reschedule reminders -g mail --message-id reminder-7 --delay 2h
-  # Retry a job now, without waiting for its backoff
-  flotilla queue reschedule reminders -g mail --offset 3:1042 --delay 0")]
+  flotilla queue reschedule reminders --message-id reminder-7 --delay 2h
+  flotilla queue reschedule reminders/3@1042 -g mail --at 2026-11-01T10:00Z")]
 pub struct Arguments {
-    #[command(flatten)]
-    queue: QueueArgs,
     #[command(flatten)]
     selector: SelectorArgs,
     /// Make the jobs due this long from now, from 0 to 366d
@@ -47,9 +43,9 @@ pub(crate) const RESCHEDULED: Shape = Shape {
 };
 
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
-    let Arguments { queue, change: change @ ChangeArgs { dry_run, .. }, .. } = arguments;
+    let Arguments { change: change @ ChangeArgs { dry_run, .. }, .. } = arguments;
     let printer = arguments.output.printer(&RESCHEDULED)?;
-    let selector = arguments.selector.selector()?.expect("clap requires a selector");
+    let (target, selector) = arguments.selector.required_selection()?;
     let due = match &arguments.at {
         Some(text) => Due::At(
             position::time(text, session.clock.wall())
@@ -58,6 +54,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         None => Due::After(arguments.delay.expect("clap requires --at or --delay")),
     };
     let admin = session.client().await?.admin();
+    let queue = target.resolve(&admin).await?;
     let mut progress = session.progress(if *dry_run { "matched" } else { "rescheduled" });
     let on_progress = |total: Rescheduled| progress.tick_with(total.rescheduled);
     let Rescheduled { rescheduled, leased, .. } = admin
@@ -65,7 +62,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         .await?;
     printer.one(json!({ "rescheduled": rescheduled, "leased": leased }))?;
     if rescheduled + leased == 0 {
-        return Err(queue.no_match("rescheduled"));
+        return Err(no_match(&queue, "rescheduled"));
     }
     if leased > 0 {
         warn(&format!(

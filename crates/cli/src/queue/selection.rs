@@ -1,69 +1,64 @@
 //! The arguments that select jobs to list, cancel or reschedule.
 
+use super::name::{Queue, QueueArgs, Target};
 use crate::args::non_blank;
 use crate::exit::Failed;
 use crate::record_filter::FilterArgs;
-use clap::{ArgGroup, Args};
+use clap::Args;
 use flotilla_client::queue::admin::{ChangeOptions, JobSelector};
-use flotilla_input::position::partition_offset;
-use flotilla_types::{Offset, PartitionId};
-
-#[derive(Debug, Args)]
-pub(super) struct QueueArgs {
-    /// Topic of the records
-    #[arg(add = crate::completion::topics())]
-    pub topic: String,
-    /// Queue group id
-    #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
-    pub group: String,
-}
-
-impl QueueArgs {
-    /// The error of a change that has matched nothing.
-    pub(super) fn no_match(&self, participle: &str) -> Failed {
-        let Self { topic, group } = self;
-        Failed::NotFound(format!(
-            "no unsettled record of group {group} in topic {topic} matches; nothing was {participle}"
-        ))
-    }
-}
+use flotilla_input::position::{Address, address};
 
 #[derive(Debug, Args)]
 pub(super) struct SelectorArgs {
-    /// Select the records with this key
+    #[command(flatten)]
+    queue: QueueArgs,
+    /// Select the jobs at these addresses, such as emails/0@3
+    #[arg(value_name = "ADDRESS", value_parser = address)]
+    addresses: Vec<Address>,
+    /// Select the jobs with this key
     #[arg(short = 'k', long, allow_hyphen_values = true, conflicts_with_all = ["message_id", "offsets", "routes", "expression"])]
     key: Option<String>,
-    /// Select the records with this message id
+    /// Select the jobs with this message id
     #[arg(long, value_name = "ID", value_parser = non_blank, allow_hyphen_values = true, conflicts_with_all = ["offsets", "routes", "expression"])]
     message_id: Option<String>,
-    /// Select the record at this position, such as 3:1042. Can be repeated
-    #[arg(long = "offset", value_name = "PARTITION:OFFSET", value_parser = partition_offset, value_delimiter = ',', conflicts_with_all = ["routes", "expression"])]
-    offsets: Vec<(PartitionId, Offset)>,
+    /// Select the job at this address, or at PARTITION:OFFSET such as 3:1042. Can be repeated
+    #[arg(long = "offset", value_name = "ADDRESS", value_parser = address, value_delimiter = ',', conflicts_with_all = ["routes", "expression"])]
+    offsets: Vec<Address>,
     #[command(flatten)]
     filter: FilterArgs,
 }
 
 impl SelectorArgs {
-    /// Makes a command require a selector.
-    pub(super) fn required() -> ArgGroup {
-        ArgGroup::new("selection").required(true).multiple(true).args([
-            "key",
-            "message_id",
-            "offsets",
-            "routes",
-            "expression",
-        ])
-    }
-
-    pub(super) fn selector(&self) -> Result<Option<JobSelector>, Failed> {
+    pub(super) fn selection(&self) -> Result<(Target, Option<JobSelector>), Failed> {
+        let target = self.queue.target(&[&self.addresses[..], &self.offsets[..]].concat())?;
         let specified = [
             self.key.clone().map(|key| JobSelector::Key(key.into())),
             self.message_id.clone().map(JobSelector::MessageId),
-            (!self.offsets.is_empty()).then(|| JobSelector::Offsets(self.offsets.clone())),
+            (!target.positions.is_empty()).then(|| JobSelector::Offsets(target.positions.clone())),
             self.filter.filter()?.map(JobSelector::Filter),
         ];
-        Ok(specified.into_iter().flatten().next())
+        let mut specified = specified.into_iter().flatten();
+        match (specified.next(), specified.next()) {
+            (selector, None) => Ok((target, selector)),
+            _ => Err(Failed::Usage(format!("an address cannot be used with {OPTIONS}"))),
+        }
     }
+
+    /// For a command that changes jobs, and therefore does not default to all of them.
+    pub(super) fn required_selection(&self) -> Result<(Target, JobSelector), Failed> {
+        let (target, selector) = self.selection()?;
+        let missing = || Failed::Usage(format!("no jobs are selected; specify an address, {OPTIONS}"));
+        Ok((target, selector.ok_or_else(missing)?))
+    }
+}
+
+const OPTIONS: &str = "--key, --message-id, --route or --where";
+
+/// The error of a change that has matched nothing.
+pub(super) fn no_match(Queue { group, topic }: &Queue, participle: &str) -> Failed {
+    Failed::NotFound(format!(
+        "no unsettled record of group {group} in topic {topic} matches; nothing was {participle}"
+    ))
 }
 
 /// The options of the commands that change jobs.

@@ -53,6 +53,14 @@ impl SettingArgs {
         &self.assignments
     }
 
+    /// The canonical text of each specified setting, by name.
+    pub(super) fn requested(&self) -> Result<BTreeMap<&'static str, String>, Failed> {
+        let filter =
+            Setting::Filter(self.filter.without_warnings()?.map(|filter| filter.as_str().to_owned()));
+        let all = self.flags().chain([filter]).chain(self.assignments.iter().cloned());
+        Ok(all.filter_map(|setting| Some((setting.name(), canonical_text(&setting).ok()??))).collect())
+    }
+
     /// `unset` has names in the form of [`flag_name`].
     pub(super) fn changes(&self, unset: &[String]) -> Result<QueueChanges, Failed> {
         let removed = Setting::all().filter(|info| unset.contains(&flag_name(info.name)));
@@ -80,6 +88,16 @@ impl SettingArgs {
             .into_iter()
             .try_fold(QueueChanges::default(), |changes, (name, value)| changes.set(name, value.as_deref()));
         changes.map_err(|error| Failed::Usage(error.to_string()))
+    }
+}
+
+/// A setting's value as the cluster reports it.
+pub(crate) fn canonical_text(setting: &Setting) -> Result<Option<String>, String> {
+    match setting {
+        Setting::Filter(Some(text)) => {
+            Ok(Some(Filter::parse(text).map_err(|error| error.to_string())?.as_str().to_owned()))
+        }
+        other => Ok(other.text()),
     }
 }
 

@@ -4,7 +4,7 @@
 use crate::args::OutputArgument;
 use crate::existence::require;
 use crate::exit::Failed;
-use crate::output::{Column, Shape, timestamp};
+use crate::output::{Column, Shape, pause_end, timestamp};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::{Args, ValueEnum};
@@ -17,12 +17,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// `flotilla queue stats`.
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Topic name [default: all topics of the group]
-    #[arg(value_parser = crate::args::non_blank, add = crate::completion::topics())]
+    /// Queue name, or with --group one of its topics
+    #[arg(value_name = "NAME", required_unless_present = "group", value_parser = crate::args::non_blank, add = crate::completion::topics())]
     topic: Option<String>,
-    /// Queue group id
+    /// Queue group id [default: NAME]
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
-    group: String,
+    group: Option<String>,
     /// Aggregation level
     #[arg(long, value_enum, ignore_case = true, default_value = "topic")]
     by: By,
@@ -71,13 +71,15 @@ pub(crate) const STATS: Shape = Shape {
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&STATS)?;
     let admin = session.client().await?.admin();
-    let stats = admin.queue_stats_with_details(&arguments.group, arguments.topic.as_deref()).await?;
+    let name = arguments.group.as_ref().or(arguments.topic.as_ref()).expect("clap requires one of them");
+    let topic = arguments.topic.as_ref().filter(|_| arguments.group.is_some());
+    let stats = admin.queue_stats_with_details(name, topic.map(String::as_str)).await?;
     if stats.is_empty() {
         // Fails if there is no such group, as other commands do.
-        admin.queue_group(&arguments.group).await?;
-    } else if let Some(topic) = &arguments.topic
+        admin.queue_group(name).await?;
+    } else if let Some(topic) = topic
         && stats.iter().all(|(partition, _)| partition.depth.is_ok())
-        && let Some(group) = require(|| admin.queue_group(&arguments.group)).await?
+        && let Some(group) = require(|| admin.queue_group(name)).await?
         && !group.topics.contains(topic)
     {
         warn(&format!(
@@ -85,7 +87,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
             group.group_id
         ));
     }
-    printer.list(rows(&arguments.group, &stats, arguments.by))?;
+    printer.list(rows(name, &stats, arguments.by))?;
     if session.shows_progress() {
         for note in Total::of(&stats).notes() {
             eprintln!("{note}");
@@ -183,7 +185,7 @@ impl Total {
     }
 
     fn pause(&self) -> Option<String> {
-        timestamp(self.paused_until).as_str().map(|until| format!("the group is paused until {until}"))
+        self.paused_until.map(|until| format!("the group is paused {}", pause_end(until)))
     }
 
     /// The state of the records behind open transactions.
@@ -286,6 +288,7 @@ mod tests {
         let mut paused = stats("orders", 0, Ok(depth(1, 0, 9)));
         paused.1.paused_until = Some(1_000);
         assert_eq!(why_idle(&[paused]).unwrap(), "the group is paused until 1970-01-01T00:00:01Z");
+        assert_eq!(pause_end(flotilla_client::queue::admin::UNTIL_RESUMED), "until resumed");
     }
 
     #[test]

@@ -21,8 +21,11 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The group that a worker joins, and the records that it expects.
 #[derive(Debug, Args)]
 pub(super) struct Membership {
-    /// Queue group to join. Its workers share the records
-    #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
+    /// Queue group to join. Its workers share the records [default: NAME]
+    #[arg(id = "group", short = 'g', long = "group", value_name = "GROUP", add = crate::completion::queue_groups())]
+    pub(super) specified_group: Option<String>,
+    /// Set when the command starts.
+    #[arg(skip)]
     pub(super) group: String,
     #[command(flatten)]
     pub(super) filter: FilterArgs,

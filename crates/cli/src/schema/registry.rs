@@ -137,7 +137,7 @@ pub(super) async fn probe_settings(admin: &Admin, topic: &str) -> TopicSettings 
     settings
 }
 
-pub(super) fn api_format(format: Format) -> SchemaFormat {
+pub(crate) fn api_format(format: Format) -> SchemaFormat {
     match format {
         Format::JsonSchema => SchemaFormat::JsonSchema,
         Format::Protobuf => SchemaFormat::Protobuf,

@@ -1,11 +1,13 @@
-//! Queue administration: group policies, queue depth, jobs, dead letters and schedules. Any node accepts these calls.
+//! Queue administration: queues, group policies, queue depth, jobs, dead letters and schedules. Any node accepts these calls.
 //!
 //! The calls are methods of [`crate::Admin`].
 
 mod cancel;
 mod dead_letters;
 mod jobs;
+mod overview;
 mod policy;
+mod queues;
 mod reschedule;
 mod schedules;
 mod selector;
@@ -22,7 +24,9 @@ pub use flotilla_types::schedule::Recurrence;
 pub use flotilla_types::selector::{InvalidSelector, Selector};
 pub use flotilla_types::share::{InvalidShare, Share};
 pub use jobs::{Job, JobPage, JobQuery, JobState};
+pub use overview::{QueueOverview, QueueState};
 pub use policy::{QueueGroup, QueuePolicy, QueueWarning};
+pub use queues::{DeleteOptions, DeletedQueue, UNTIL_RESUMED};
 pub use reschedule::{Due, Rescheduled};
 pub use schedules::{Schedule, ScheduleSpec};
 pub use selector::{ChangeOptions, JobSelector, JobSelector as CancelTarget};

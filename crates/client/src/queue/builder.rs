@@ -23,7 +23,7 @@ pub struct QueueBuilder {
 }
 
 impl QueueBuilder {
-    /// Sets the topics to consume.
+    /// Sets the topics to consume. Default: the topic with the group's name.
     pub fn topics<T: Into<String>>(mut self, topics: impl IntoIterator<Item = T>) -> Self {
         self.topics = topics.into_iter().map(Into::into).collect();
         self
@@ -146,12 +146,12 @@ impl crate::Client {
     /// # }
     /// ```
     pub fn queue(&self, group: impl Into<String>) -> QueueBuilder {
-        let (topics, options) = (Vec::new(), QueueOptions::default());
+        let group = group.into();
         QueueBuilder {
             client: self.inner(),
-            group: group.into(),
-            topics,
-            options,
+            topics: vec![group.clone()],
+            group,
+            options: QueueOptions::default(),
             handler_timeout: None,
             view: GroupView::default(),
         }

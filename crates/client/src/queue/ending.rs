@@ -5,7 +5,7 @@ use flotilla_types::{duration, limits};
 use std::fmt;
 use std::time::Duration;
 
-/// Longest reason that is kept with a dead letter, in bytes.
+/// Longest reason or stack that is kept with a dead letter, in bytes.
 const REASON_MAX: usize = 1_000;
 
 /// What becomes of a record.
@@ -15,6 +15,7 @@ pub(crate) struct Ending {
     /// When it comes again; `None` = as the group's policy says. Of an extension: the new lease.
     pub(crate) delay: Option<Duration>,
     pub(crate) reason: String,
+    pub(crate) stack: String,
     /// Of a release: the record was only prefetched or displayed.
     pub(crate) unprocessed: bool,
     /// Whether a retry dead-letters the record. Set when the record is settled.
@@ -23,7 +24,14 @@ pub(crate) struct Ending {
 
 impl Ending {
     pub(crate) fn new(outcome: Outcome) -> Self {
-        Self { outcome, delay: None, reason: String::new(), unprocessed: false, is_last_attempt: false }
+        Self {
+            outcome,
+            delay: None,
+            reason: String::new(),
+            stack: String::new(),
+            unprocessed: false,
+            is_last_attempt: false,
+        }
     }
 
     /// A release that does not count towards the record's limit of releases.
@@ -42,12 +50,7 @@ impl Ending {
     }
 
     pub(crate) fn because(mut self, reason: impl Into<String>) -> Self {
-        let mut reason = reason.into();
-        if reason.len() > REASON_MAX {
-            let end = (0..=REASON_MAX).rev().find(|at| reason.is_char_boundary(*at)).unwrap_or(0);
-            reason.truncate(end);
-        }
-        self.reason = reason;
+        self.reason = truncated(reason.into());
         self
     }
 
@@ -67,6 +70,11 @@ impl Ending {
             Outcome::Unspecified => "unspecified",
         }
     }
+}
+
+fn truncated(mut text: String) -> String {
+    text.truncate((0..=REASON_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0));
+    text
 }
 
 /// A handler's error, which determines how the record is settled. The `?` operator converts any error to a
@@ -128,6 +136,14 @@ impl HandlerError {
     pub fn release_unprocessed() -> Self {
         Self(Ending::unprocessed())
     }
+
+    /// Attaches where the failure occurred, such as a backtrace or the error's causes. The cluster keeps its start, so
+    /// put the innermost frame first. The reason is unchanged.
+    #[must_use]
+    pub fn with_stack(mut self, stack: impl fmt::Display) -> Self {
+        self.0.stack = truncated(stack.to_string());
+        self
+    }
 }
 
 impl fmt::Display for HandlerError {
@@ -170,6 +186,12 @@ mod tests {
         for (delay, sent) in [(ms(0), ms(1)), (ms(500), ms(500)), (Duration::MAX, limits::QUEUE_DELAY_MAX)] {
             assert_eq!(HandlerError::snooze(delay).0, Ending::new(Outcome::Release).after(Some(sent)));
         }
+    }
+
+    #[test]
+    fn a_stack_is_bounded_and_leaves_the_reason_unchanged() {
+        let error = HandlerError::retry("no user").with_stack("é".repeat(REASON_MAX));
+        assert_eq!((error.to_string().as_str(), error.0.stack.len()), ("retry: no user", REASON_MAX));
     }
 
     #[test]

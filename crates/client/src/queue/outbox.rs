@@ -53,6 +53,7 @@ impl Settlement {
             delay: self.ending.delay.map(duration_to_wire),
             reason: self.ending.reason.clone(),
             unprocessed: self.ending.unprocessed,
+            stack: self.ending.stack.clone(),
         }
     }
 

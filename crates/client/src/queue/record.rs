@@ -161,6 +161,12 @@ impl LeasedRecord {
         self.settle(Ending::new(Outcome::Reject).because(reason))
     }
 
+    /// Settles the record as a handler that returns this error does. Use it to attach a
+    /// [stack](HandlerError::with_stack).
+    pub fn fail(self, error: HandlerError) -> Settling {
+        self.settle(error.0)
+    }
+
     /// Releases the record to another worker without counting a failed attempt. By default, the group's backoff
     /// applies from a record's 4th release on, and from the 21st on, each release counts as a failed attempt.
     pub fn release(self) -> Settling {

@@ -66,13 +66,19 @@ impl Supervisor {
         self.children.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts a job, which inherits the worker's stdout and stderr.
-    pub(super) fn spawn(&self, script: &str, environment: Vec<(&str, String)>) -> io::Result<Job<'_>> {
+    /// Starts a job, which inherits the worker's stdout.
+    pub(super) fn spawn(
+        &self,
+        script: &str,
+        environment: Vec<(&str, String)>,
+        stderr: io::PipeWriter,
+    ) -> io::Result<Job<'_>> {
         let mut children = self.children();
         children.started += 1;
         let id = format!("{}{}", self.prefix, children.started);
         let mut command = Command::from(shell(script));
-        let mut child = command.envs(environment).env(JOB_VARIABLE, &id).stdin(Stdio::piped()).spawn()?;
+        let mut child =
+            command.envs(environment).env(JOB_VARIABLE, &id).stdin(Stdio::piped()).stderr(stderr).spawn()?;
         let leader = child.id().expect("the child has not been waited for") as RawPid;
         children.watchdog.watch(leader);
         children.jobs.insert(leader, id.clone());

@@ -4,6 +4,7 @@ use super::job::Supervisor;
 use super::options::JobOptions;
 use super::shutdown::{Shutdown, Stage};
 use super::status::{Meaning, is_signalled, meaning};
+use super::stderr_tail::StderrTail;
 use crate::exit::Failed;
 use crate::queue::worker::write;
 use crate::record_writer::Writer;
@@ -165,10 +166,11 @@ impl Runner {
             state.running += 1;
         }
         // A job that the worker terminated has not completed, whatever its exit code is.
-        let result = match self.run_job(&record).await {
+        let mut stack = String::new();
+        let result = match self.run_job(&record, &mut stack).await {
             Ok(End::NotStarted) => Err(HandlerError::release_unprocessed()),
-            Ok(End::Exited(status)) => self.result_of(status).await,
-            Ok(End::TimedOut(limit)) => Err(HandlerError::timed_out(limit)),
+            Ok(End::Exited(status)) => self.result_of(status, &stack).await,
+            Ok(End::TimedOut(limit)) => Err(HandlerError::timed_out(limit).with_stack(stack)),
             Ok(End::LeaseLost | End::Cancelled | End::Shutdown) => Err(HandlerError::release()),
             Err(error) => Err(self.stop_as_unusable(error.to_string())),
         };
@@ -178,8 +180,8 @@ impl Runner {
         result
     }
 
-    /// Returns after all processes of the job have exited.
-    async fn run_job(&self, record: &LeasedRecord) -> io::Result<End> {
+    /// Returns after all processes of the job have exited, with the last lines of their stderr in `stack`.
+    async fn run_job(&self, record: &LeasedRecord, stack: &mut String) -> io::Result<End> {
         let prepared = tokio::select! {
             biased;
             () = record.cancelled() => return Ok(End::NotStarted),
@@ -201,7 +203,8 @@ impl Runner {
             ("RECORD_ROUTING_KEY", header_variable(record, ROUTING_KEY)),
             ("RECORD_CORRELATION_ID", header_variable(record, CORRELATION_ID)),
         ];
-        let mut job = self.supervisor.spawn(&self.command, environment)?;
+        let (mut stderr, pipe) = StderrTail::start(io::stderr())?;
+        let mut job = self.supervisor.spawn(&self.command, environment, pipe)?;
         let limit = self.job_timeout.unwrap_or_default();
         let end = tokio::select! {
             biased;
@@ -219,16 +222,21 @@ impl Runner {
         };
         // Reported afterwards, because a full stderr pipe must not delay the termination.
         let signal = job.terminate(grace).await;
+        tokio::select! {
+            () = stderr.flush() => {}
+            () = self.shutdown.reached(Stage::Killing) => {}
+        }
+        *stack = stderr.last_lines();
         report(record, end, signal);
         Ok(end)
     }
 
-    async fn result_of(&self, status: ExitStatus) -> Result<(), HandlerError> {
+    async fn result_of(&self, status: ExitStatus, stack: &str) -> Result<(), HandlerError> {
         let is_stopping = is_signalled(status)
             && timeout(SIGNAL_DELAY, self.shutdown.reached(Stage::Draining)).await.is_ok();
         match meaning(status, is_stopping) {
             Meaning::Done => Ok(()),
-            Meaning::Dead(why) => Err(HandlerError::reject(why)),
+            Meaning::Dead(why) => Err(HandlerError::reject(why).with_stack(stack)),
             Meaning::Stopped => Err(HandlerError::release()),
             Meaning::Unusable(why) => Err(self.stop_as_unusable(why)),
             Meaning::Again(why) => {
@@ -238,7 +246,7 @@ impl Runner {
                     eprintln!("stopping: a job failed ({why}) after the worker's output was closed");
                     return Err(HandlerError::release());
                 }
-                Err(HandlerError::retry(why))
+                Err(HandlerError::retry(why).with_stack(stack))
             }
         }
     }

@@ -98,13 +98,16 @@ pub struct DeadLetterDetails {
     pub correlation_id: Option<String>,
     /// The schema ID of the original record.
     pub schema_id: Option<i32>,
+    /// The [stack](crate::queue::HandlerError::with_stack) of the last attempt.
+    pub stack: Option<String>,
 }
 
 impl DeadLetterDetails {
     fn from_wire(wire: v1::DeadLetter) -> Self {
         let times = RecordTimes { deliver_at: wire.deliver_at_ms, expire_at: wire.expire_at_ms };
         let correlation_id = Some(wire.correlation_id.clone()).filter(|id| !id.is_empty());
-        Self { schema_id: wire.schema_id, letter: DeadLetter::from_wire(wire), times, correlation_id }
+        let stack = Some(wire.stack.clone()).filter(|stack| !stack.is_empty());
+        Self { schema_id: wire.schema_id, letter: DeadLetter::from_wire(wire), times, correlation_id, stack }
     }
 }
 

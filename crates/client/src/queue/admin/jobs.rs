@@ -1,4 +1,4 @@
-//! Gets and lists jobs: records with their state in one queue group.
+//! Gets, lists and retries jobs: records with their state in one queue group.
 
 use super::selector::{JobSelector, position_to_wire};
 use crate::admin::Admin;
@@ -115,6 +115,8 @@ pub struct Job {
     pub trace_id: Option<String>,
     /// When it was stored.
     pub enqueued: Option<TimestampMs>,
+    /// The start of the [stack](crate::queue::HandlerError::with_stack) of the last failed attempt.
+    pub stack: Option<String>,
 }
 
 impl Job {
@@ -136,6 +138,7 @@ impl Job {
             message_id: text(wire.message_id),
             trace_id: text(wire.trace_id),
             enqueued: wire.enqueued.and_then(time),
+            stack: text(wire.stack),
         }
     }
 }
@@ -179,6 +182,28 @@ impl Admin {
             async move { queue(channel).get_job(request).await }
         });
         job.await.map(Job::from_wire)
+    }
+
+    /// Runs a dead, retrying or delayed job now, only in this group, and returns the state that it had. A dead job starts
+    /// again at its first attempt, and a waiting job is unchanged. Any other state is an error. Requires feature level 17.
+    pub async fn retry_job(
+        &self,
+        group: &str,
+        topic: &str,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> Result<JobState> {
+        let v1::cancel_request::Position { partition, offset } = position_to_wire((partition, offset));
+        let response = anywhere(self.inner(), Repeat::WhileNothingHappened, |channel| {
+            let request = v1::RetryJobRequest {
+                group_id: group.to_owned(),
+                topic: topic.to_owned(),
+                partition,
+                offset,
+            };
+            async move { queue(channel).retry_job(request).await }
+        });
+        Ok(JobState::from_wire(response.await?.previous_state()))
     }
 
     /// Searches a topic until it has found `limit` jobs. Requires feature level 16.

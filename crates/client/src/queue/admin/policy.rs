@@ -50,7 +50,7 @@ pub struct QueueGroup {
 
 impl QueuePolicy {
     /// Refuses 0 where it stands for the default on the wire.
-    fn check(&self) -> Result<()> {
+    pub(super) fn check(&self) -> Result<()> {
         let zeros = [
             ("lease_duration", self.lease_duration.is_some_and(|time| time.is_zero())),
             ("max_deliveries", self.max_deliveries == Some(0)),
@@ -198,16 +198,8 @@ impl Admin {
         policy: &QueuePolicy,
         changes: &QueueChanges,
     ) -> Result<(QueueGroup, QueueSettings)> {
-        match self.queue_group(group).await {
-            Ok(_) => {
-                let message = format!("queue group {group} already exists");
-                Err(Error::fatal(Reason::AlreadyExists, message).with("resource", "queue group"))
-            }
-            Err(error) if error.reason() == Some(Reason::NotFound) => {
-                self.update_queue_group_with(group, topics, policy, changes).await
-            }
-            Err(error) => Err(error),
-        }
+        self.require_no_queue_group(group).await?;
+        self.update_queue_group_with(group, topics, policy, changes).await
     }
 
     /// Replaces a queue group's entire policy, and creates the group in any of these topics that do not have

@@ -218,6 +218,22 @@ impl Service for Node {
         Err(Status::unimplemented("get_job"))
     }
 
+    async fn retry_job(&self, _: Request<v1::RetryJobRequest>) -> Answer<v1::RetryJobResponse> {
+        Err(Status::unimplemented("retry_job"))
+    }
+
+    /// Has two pages of one queue each.
+    async fn list_queues(&self, request: Request<v1::ListQueuesRequest>) -> Answer<v1::ListQueuesResponse> {
+        let (group_id, next) =
+            if request.get_ref().page_token.is_empty() { ("a", "next") } else { ("b", "") };
+        let queues = vec![v1::QueueOverview { group_id: group_id.to_owned(), ..Default::default() }];
+        Ok(Response::new(v1::ListQueuesResponse { queues, next_page_token: next.to_owned() }))
+    }
+
+    async fn delete_queue(&self, _: Request<v1::DeleteQueueRequest>) -> Answer<v1::DeleteQueueResponse> {
+        Err(Status::unimplemented("delete_queue"))
+    }
+
     /// Each page scans at most two of 20 offsets. The jobs are at 0, 1, 10 and 11.
     async fn list_jobs(&self, request: Request<v1::ListJobsRequest>) -> Answer<v1::ListJobsResponse> {
         let request = request.into_inner();

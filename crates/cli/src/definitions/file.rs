@@ -1,0 +1,187 @@
+//! A definition file: its sections, and the plan that applies them in the order of their dependencies.
+
+use super::acls::{self, Rule};
+use super::plan::{Fields, Plan, Step};
+use super::queues::{self, Queue};
+use super::quotas::{self, Quota};
+use super::reader::{self, Object, Problem, Result, Section, invalid};
+use super::schedules::{self, Schedule};
+use super::schemas::{self, Subject};
+use super::state::State;
+use super::topics::{self, Topic};
+use crate::args::path;
+use crate::exit::Failed;
+use flotilla_client::Admin;
+use flotilla_client::admin::Compatibility;
+use flotilla_export::yaml::document::{self, Content, Entry, Node, NodeId};
+use std::collections::BTreeSet;
+use std::io::Read;
+
+const SECTIONS: &[&str] =
+    &["topics", "queues", "schedules", "schema_compatibility", "schemas", "acls", "quotas"];
+const FILE_MAX_BYTES: usize = 16 << 20;
+
+pub(super) struct File {
+    name: String,
+    text: String,
+}
+
+pub(super) struct Definitions {
+    topics: Option<Section<Topic>>,
+    queues: Option<Section<Queue>>,
+    schedules: Option<Section<Schedule>>,
+    compatibility: Option<(NodeId, Compatibility)>,
+    schemas: Option<Section<Subject>>,
+    acls: Option<Section<Rule>>,
+    quotas: Option<Section<Quota>>,
+}
+
+impl File {
+    /// `-` is stdin.
+    pub(super) fn read(name: &str) -> Result<Self, Failed> {
+        if name == "-" {
+            return Self::decode("stdin", std::io::stdin().lock());
+        }
+        let file =
+            std::fs::File::open(path(name)).map_err(|error| Failed::NotFound(format!("{name}: {error}")))?;
+        Self::decode(name, file)
+    }
+
+    pub(super) fn decode(name: &str, input: impl Read) -> Result<Self, Failed> {
+        let mut bytes = Vec::new();
+        let text = match input.take(FILE_MAX_BYTES as u64 + 1).read_to_end(&mut bytes) {
+            Err(error) => Err(error.to_string()),
+            Ok(size) if size > FILE_MAX_BYTES => {
+                Err("exceeds the limit of 16MiB; split the definitions".to_owned())
+            }
+            Ok(_) => flotilla_types::text::decode(&bytes),
+        };
+        Ok(Self { name: name.to_owned(), text: text.map_err(|why| Failed::Input(format!("{name}: {why}")))? })
+    }
+
+    pub(super) fn parse(&self) -> Result<Definitions, Failed> {
+        let root = document::parse(&self.text)
+            .map_err(|(line, why)| Failed::Input(format!("{}:{line}: {why}", self.name)))?;
+        Definitions::parse(&root).map_err(|problem| self.locate(problem))
+    }
+
+    /// Starts the message with `FILE:LINE`, which editors and CI systems turn into links.
+    pub(super) fn locate(&self, Problem { at, failed }: Problem) -> Failed {
+        let place = format!("{}:{}", self.name, document::line(&self.text, at));
+        match failed {
+            Failed::Cluster(error) => error.context(place).into(),
+            other => Failed::Input(format!("{place}: {other}")),
+        }
+    }
+}
+
+impl Definitions {
+    fn parse(root: &Node) -> Result<Self> {
+        if !matches!(&root.content, Content::Map(entries) if !entries.is_empty()) {
+            return Err(invalid(
+                root.id,
+                format!("expected a mapping with any of the keys {}", SECTIONS.join(", ")),
+            ));
+        }
+        let root = Object::new(root, SECTIONS)?;
+        let compatibility = root.optional("schema_compatibility", str::parse)?;
+        Ok(Self {
+            topics: by_name(root.entry("topics"), Topic::parse)?,
+            queues: by_name(root.entry("queues"), Queue::parse)?,
+            schedules: by_name(root.entry("schedules"), Schedule::parse)?,
+            compatibility: root.entry("schema_compatibility").map(|entry| entry.id).zip(compatibility),
+            schemas: by_name(root.entry("schemas"), Subject::parse)?,
+            acls: listed(root.entry("acls"), Rule::parse, Rule::name)?,
+            quotas: listed(root.entry("quotas"), Quota::parse, Quota::name)?,
+        })
+    }
+
+    /// Changes nothing: the cluster only validates requests.
+    pub(super) async fn plan(&self, admin: &Admin, state: &State, prunes: bool) -> Result<Plan> {
+        let mut plan = Plan { prunes, ..Plan::default() };
+        if let Some((at, level)) = self.compatibility {
+            let fields = |level: Compatibility| Fields::default().with("level", level.name());
+            if plan.differs("setting", "schema_compatibility", state.compatibility.map(fields), fields(level))
+            {
+                plan.steps.push((at, Step::SetGlobalCompatibility(level)));
+            }
+        }
+        let global = self.compatibility.map(|(_, level)| level).or(state.compatibility).unwrap_or_default();
+        let schemas = schemas::plan(state, items(self.schemas.as_ref()), global, &mut plan)?;
+
+        let mut declared = items(self.topics.as_ref()).to_vec();
+        let implying = || items(self.queues.as_ref()).iter().filter(|queue| queue.implies_topic);
+        for Queue { at, name, .. } in implying() {
+            if !state.topics.contains_key(name) && declared.iter().all(|topic| topic.name != *name) {
+                declared.push(Topic::with_defaults(*at, name)?);
+            }
+        }
+        let topics = topics::plan(admin, state, &declared, &mut plan).await?;
+        schemas::check_topics(&declared, &schemas)?;
+        let queues = queues::plan(admin, (state, &topics), self.queues.as_ref(), &mut plan).await?;
+        let scheduled = schedules::plan(admin, (state, &topics), self.schedules.as_ref(), &mut plan).await?;
+
+        if let Some(section) = &self.topics {
+            let implied: Vec<&str> = implying().map(|queue| queue.name.as_str()).collect();
+            let users = queues.iter().flat_map(Queue::uses).chain(scheduled).collect();
+            topics::prune(state, section, (&implied, &users), &mut plan)?;
+        }
+        if let Some(section) = &self.schemas {
+            schemas::prune(state, section, &topics, &mut plan)?;
+        }
+        self.plan_security(state, &mut plan)?;
+        Ok(plan)
+    }
+
+    fn plan_security(&self, state: &State, plan: &mut Plan) -> Result<()> {
+        match &state.security {
+            Ok(security) => {
+                self.quotas.iter().for_each(|section| quotas::plan(security, section, plan));
+                self.acls.iter().try_for_each(|section| acls::plan(security, section, plan))
+            }
+            Err(denial) => {
+                let acls =
+                    self.acls.as_ref().filter(|section| !section.items.is_empty()).map(|section| section.at);
+                let quotas = self
+                    .quotas
+                    .as_ref()
+                    .filter(|section| !section.items.is_empty())
+                    .map(|section| section.at);
+                if let Some(at) = acls.or(quotas) {
+                    return Err(Problem { at, failed: denial.clone().into() });
+                }
+                if plan.prunes && (self.acls.is_some() || self.quotas.is_some()) {
+                    plan.warnings.push(format!("ACLs and quotas are not pruned: {}", denial.message()));
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+fn items<T>(section: Option<&Section<T>>) -> &[T] {
+    section.map_or(&[], |section| &section.items)
+}
+
+fn by_name<T>(entry: Option<&Entry>, parse: fn(&Entry) -> Result<T>) -> Result<Option<Section<T>>> {
+    let Some(entry) = entry else { return Ok(None) };
+    let items = reader::entries(&entry.value)?.iter().map(parse).collect::<Result<_>>()?;
+    Ok(Some(Section { at: entry.id, items }))
+}
+
+fn listed<T>(
+    entry: Option<&Entry>,
+    parse: fn(&Node) -> Result<T>,
+    name: fn(&T) -> String,
+) -> Result<Option<Section<T>>> {
+    let Some(entry) = entry else { return Ok(None) };
+    let (mut items, mut names) = (Vec::new(), BTreeSet::new());
+    for node in reader::list(&entry.value)? {
+        let item = parse(node)?;
+        if !names.insert(name(&item)) {
+            return Err(invalid(node.id, format!("duplicate entry for {}; merge the two", name(&item))));
+        }
+        items.push(item);
+    }
+    Ok(Some(Section { at: entry.id, items }))
+}

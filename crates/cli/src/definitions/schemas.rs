@@ -1,0 +1,336 @@
+//! The section `schemas`.
+//!
+//! The registry assigns version numbers, and leaves gaps after deletions. The file therefore counts the versions of each
+//! subject from 1, and they are matched to registered ones by their content.
+
+use super::plan::{Fields, Plan, Step, VersionKey};
+use super::reader::{Object, Result, Section, invalid, parsed};
+use super::state::State;
+use super::topics::{Topic, Topics};
+use crate::schema::registry::api_format;
+use flotilla_client::admin::{
+    Compatibility, NewSchema, RegisteredSchema, Subject as Settings, SubjectUpdate,
+};
+use flotilla_export::yaml::document::{Entry, Node, NodeId};
+use flotilla_schema::{Format, Reference, Schema, Strictness};
+use flotilla_types::SubjectName;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) struct Subject {
+    at: NodeId,
+    name: String,
+    compatibility: Option<Compatibility>,
+    owner: String,
+    description: String,
+    versions: Vec<Version>,
+}
+
+#[derive(Clone)]
+struct Version {
+    at: NodeId,
+    /// `None` for a format that only the cluster knows.
+    format: Option<Format>,
+    definition: String,
+    /// By the name under which the definition uses them.
+    references: BTreeMap<String, VersionKey>,
+    labels: BTreeMap<String, String>,
+}
+
+/// Versions, whose references are keys of the same map.
+type Registry = BTreeMap<VersionKey, Version>;
+
+impl Subject {
+    pub(super) fn parse(entry: &Entry) -> Result<Self> {
+        let (at, name) = (entry.id, entry.key.clone());
+        SubjectName::new(&name).map_err(|why| invalid(at, why))?;
+        let object = Object::new(&entry.value, &["compatibility", "owner", "description", "versions"])?;
+        let versions = object.list("versions")?.iter().map(Version::parse).collect::<Result<Vec<_>>>()?;
+        if versions.is_empty() {
+            return Err(invalid(at, format!("subject {name} has no versions; list at least one")));
+        }
+        let (owner, description) = (object.text("owner")?, object.text("description")?);
+        Ok(Self {
+            at,
+            name,
+            compatibility: object.optional("compatibility", str::parse)?,
+            owner,
+            description,
+            versions,
+        })
+    }
+
+    fn keys(&self) -> impl Iterator<Item = VersionKey> {
+        (1..=self.versions.len() as i32).map(|number| (self.name.clone(), number))
+    }
+}
+
+impl Version {
+    fn parse(node: &Node) -> Result<Self> {
+        let object = Object::new(node, &["format", "definition", "references", "labels"])?;
+        let format = |text: &str| Format::from_name(text).ok_or("expected json-schema, protobuf or avro");
+        let key = |text: &str| {
+            let key = text
+                .split_once('@')
+                .and_then(|(subject, number)| Some((subject.to_owned(), number.parse().ok()?)));
+            key.ok_or("expected SUBJECT@VERSION, such as money@1")
+        };
+        let reference = |entry: &Entry| Ok((entry.key.clone(), parsed(&entry.key, &entry.value, key)?));
+        Ok(Self {
+            at: node.id,
+            format: Some(object.required("format", format)?),
+            definition: object.required("definition", str::parse)?,
+            references: object.entries("references")?.iter().map(reference).collect::<Result<_>>()?,
+            labels: object.labels()?,
+        })
+    }
+
+    fn of(schema: &RegisteredSchema) -> Self {
+        let references =
+            schema.references.iter().map(|to| (to.name.clone(), (to.subject.clone(), to.version)));
+        Self {
+            at: NodeId::default(),
+            format: Format::ALL.into_iter().find(|format| api_format(*format) == schema.format),
+            definition: schema.definition.clone(),
+            references: references.collect(),
+            labels: schema.labels.clone(),
+        }
+    }
+
+    fn fields(&self) -> Fields {
+        let references: BTreeMap<_, _> =
+            self.references.iter().map(|(name, key)| (name, name_of(key))).collect();
+        let fields = Fields::default().with("format", self.format.map(Format::name));
+        fields.with("references", references).with("labels", &self.labels)
+    }
+
+    /// A reference is to a version in `own`, or in `fallback` if `own` does not have its subject.
+    fn compile<'a>(&'a self, own: &'a Registry, fallback: &'a Registry) -> Result<Schema, String> {
+        let mut pending: Vec<_> = self.references.iter().map(|(name, key)| (name, key, own)).collect();
+        let (mut seen, mut references) = (BTreeSet::new(), Vec::new());
+        while let Some((name, key, registry)) = pending.pop() {
+            let registry = if registry.contains_key(&(key.0.clone(), 1)) { registry } else { fallback };
+            let found =
+                registry.get(key).ok_or_else(|| format!("the reference {} does not exist", name_of(key)))?;
+            if seen.insert((name, key)) {
+                references.push(Reference { name, definition: &found.definition });
+                pending.extend(found.references.iter().map(|(name, key)| (name, key, registry)));
+            }
+        }
+        let format = self.format.ok_or("the format is unknown; upgrade the flotilla command")?;
+        Schema::parse(format, &self.definition, &references)
+            .map_err(|error| format!("invalid schema: {error}"))
+    }
+}
+
+fn name_of((subject, number): &VersionKey) -> String {
+    format!("{subject}@{number}")
+}
+
+fn registered(state: &State) -> Registry {
+    let all = state.subjects.values().flat_map(|(_, versions)| versions);
+    all.map(|schema| ((schema.subject.clone(), schema.version), Version::of(schema))).collect()
+}
+
+fn subject_fields(level: Option<Compatibility>, owner: &str, description: &str) -> Fields {
+    let [owner, description] = [owner, description].map(|text| (!text.is_empty()).then_some(text));
+    let fields = Fields::default().with("compatibility", level.map(Compatibility::name));
+    fields.with("owner", owner).with("description", description)
+}
+
+fn own_level(settings: &Settings) -> Option<Compatibility> {
+    (!settings.inherits_compatibility).then_some(settings.compatibility)
+}
+
+fn settings_fields(settings: &Settings) -> Fields {
+    subject_fields(own_level(settings), &settings.owner, &settings.description)
+}
+
+pub(super) fn export(state: &State) -> BTreeMap<&String, Fields> {
+    let version = |schema: &RegisteredSchema| {
+        let mut version = Version::of(schema);
+        for (subject, number) in version.references.values_mut() {
+            let all = state.subjects.get(subject).map(|(_, versions)| &versions[..]).unwrap_or_default();
+            *number = all.iter().filter(|other| other.version <= *number).count() as i32;
+        }
+        json!(version.fields().with("definition", &version.definition))
+    };
+    let fields = |(settings, versions): &(Settings, Vec<RegisteredSchema>)| {
+        settings_fields(settings).with("versions", versions.iter().map(version).collect::<Vec<_>>())
+    };
+    state.subjects.iter().map(|(name, found)| (name, fields(found))).collect()
+}
+
+/// The subjects whose versions get other numbers in a new cluster.
+pub(super) fn renumbered(state: &State) -> Vec<&str> {
+    let has_gap = |versions: &[RegisteredSchema]| {
+        versions.iter().zip(1..).any(|(found, number)| found.version != number)
+    };
+    state
+        .subjects
+        .iter()
+        .filter(|(_, (_, versions))| has_gap(versions))
+        .map(|(name, _)| name.as_str())
+        .collect()
+}
+
+/// Plans the registrations and the settings. `global` is the global level afterwards. Returns the declared schemas of each
+/// subject.
+pub(super) fn plan<'a>(
+    state: &State,
+    subjects: &'a [Subject],
+    global: Compatibility,
+    plan: &mut Plan,
+) -> Result<BTreeMap<&'a str, Vec<Schema>>> {
+    let existing = registered(state);
+    let declared: Registry =
+        subjects.iter().flat_map(|subject| subject.keys().zip(subject.versions.clone())).collect();
+    let (mut compiled, mut pending, mut last_steps) = (BTreeMap::new(), Vec::new(), Vec::new());
+    for subject in subjects {
+        let Subject { at, name, compatibility, owner, description, .. } = subject;
+        let current = state.subjects.get(name).map(|(settings, _)| settings);
+        // The history of a new subject may have been registered under other levels.
+        let is_import = current.is_none_or(|settings| own_level(settings) == Some(Compatibility::None));
+        let fields = subject_fields(*compatibility, owner, description);
+        if plan.differs("subject", name, current.map(settings_fields), fields) {
+            let update =
+                SubjectUpdate::default().compatibility(*compatibility).owner(owner).description(description);
+            let steps = if is_import { &mut last_steps } else { &mut plan.steps };
+            steps.push((*at, Step::UpdateSubject(name.clone(), update)));
+        }
+        let level = if is_import { Compatibility::None } else { compatibility.unwrap_or(global) };
+        compiled.insert(name.as_str(), plan_versions(subject, (&declared, &existing), level, plan)?);
+        pending.extend(subject.keys().filter(|key| !plan.versions.contains_key(key)));
+    }
+    while !pending.is_empty() {
+        let is_ready = |key: &VersionKey| {
+            let previous = (key.0.clone(), key.1 - 1);
+            !declared[key].references.values().chain([&previous]).any(|needed| pending.contains(needed))
+        };
+        let Some(index) = pending.iter().position(is_ready) else {
+            let why =
+                format!("{} references a version that cannot be registered before it", name_of(&pending[0]));
+            return Err(invalid(declared[&pending[0]].at, why));
+        };
+        let key = pending.remove(index);
+        let Version { at, format, definition, references, labels } = declared[&key].clone();
+        let mut new = NewSchema::new(&key.0, api_format(format.expect("the file requires it")), definition);
+        new.labels = labels;
+        for (name, (subject, number)) in references {
+            new = new.reference(name, subject, Some(number));
+        }
+        if key.1 == 2 && !state.subjects.contains_key(&key.0) {
+            let unchecked = SubjectUpdate::default().compatibility(Some(Compatibility::None));
+            plan.steps.push((at, Step::UpdateSubject(key.0.clone(), unchecked)));
+        }
+        plan.steps.push((at, Step::Register(key, new)));
+    }
+    plan.steps.extend(last_steps);
+    Ok(compiled)
+}
+
+/// Matches a subject's versions to the registered ones, and checks the others against `level`.
+fn plan_versions(
+    subject: &Subject,
+    (declared, existing): (&Registry, &Registry),
+    level: Compatibility,
+    plan: &mut Plan,
+) -> Result<Vec<Schema>> {
+    let (mut history, mut numbers) = (Vec::new(), Vec::new());
+    for (key, version) in existing.range((subject.name.clone(), 0)..=(subject.name.clone(), i32::MAX)) {
+        let failed =
+            |why: String| invalid(subject.at, format!("the registered version {}: {why}", name_of(key)));
+        history.push(version.compile(existing, existing).map_err(failed)?);
+        numbers.push(key.1);
+    }
+    // The index in `history` that the next version must have or exceed.
+    let (mut next, mut schemas) = (0, Vec::new());
+    for (key, version) in subject.keys().zip(&subject.versions) {
+        let failed = |why: &str| invalid(version.at, format!("{}: {why}", name_of(&key)));
+        let schema = version.compile(declared, existing).map_err(|why| failed(&why))?;
+        let is_same = |other: &Schema| other.fingerprint() == schema.fingerprint();
+        if let Some(offset) = history[next..].iter().position(is_same) {
+            let number = numbers[next + offset];
+            if existing[&(subject.name.clone(), number)].labels != version.labels {
+                return Err(failed(
+                    "the labels of a registered version cannot change; `flotilla export` shows them",
+                ));
+            }
+            plan.versions.insert(key, number);
+            next += offset + 1;
+        } else if history.iter().any(is_same) {
+            return Err(failed("this version is repeated or out of order; add new versions at the end"));
+        } else {
+            schema.check_new().map_err(|error| failed(&format!("invalid schema: {error}")))?;
+            if let Some(change) = schema.check(&history, level, Strictness::default()).first() {
+                return Err(failed(&format!("the change is not {} compatible: {change}", level.name())));
+            }
+            plan.differs("schema", &name_of(&key), None, version.fields());
+            history.push(schema.clone());
+            next = history.len();
+        }
+        schemas.push(schema);
+    }
+    Ok(schemas)
+}
+
+/// Checks the schema settings of topics whose subject is declared, since the cluster may not have it yet.
+pub(super) fn check_topics(topics: &[Topic], declared: &BTreeMap<&str, Vec<Schema>>) -> Result<()> {
+    for topic in topics {
+        if let (Some(subject), Some(message)) =
+            (&topic.settings.schema_subject, &topic.settings.schema_message)
+            && let Some(schemas) = declared.get(subject.as_str())
+            && !schemas.iter().any(|schema| schema.has_message(message.as_str()))
+        {
+            let why = format!("topic {}: subject {subject} has no message {}", topic.name, message.as_str());
+            return Err(invalid(topic.at, why));
+        }
+    }
+    Ok(())
+}
+
+/// Soft-deletes the versions that are not declared, each before those that it references.
+pub(super) fn prune(
+    state: &State,
+    section: &Section<Subject>,
+    topics: &Topics,
+    plan: &mut Plan,
+) -> Result<()> {
+    let kept: BTreeSet<VersionKey> =
+        plan.versions.iter().map(|((name, _), number)| (name.clone(), *number)).collect();
+    let mut pending = registered(state);
+    pending.retain(|key, _| !kept.contains(key) && plan.deletes("schema", &name_of(key)));
+    let is_deleted = |name: &str| {
+        pending.keys().any(|key| key.0 == name) && section.items.iter().all(|subject| subject.name != name)
+    };
+    let in_use = |name: &str, user: String| {
+        invalid(
+            section.at,
+            format!("--prune would delete subject {name}, which {user} uses; declare the subject"),
+        )
+    };
+    for topic in topics.values().filter(|topic| !plan.is_deleted("topic", &topic.name)) {
+        if let Some(name) = topic.settings.schema_subject.as_ref().filter(|name| is_deleted(name.as_str())) {
+            return Err(in_use(name.as_str(), format!("topic {}", topic.name)));
+        }
+    }
+    for subject in &section.items {
+        let mut references = subject.versions.iter().flat_map(|version| version.references.values());
+        if let Some((name, _)) = references.find(|(name, _)| is_deleted(name)) {
+            return Err(in_use(name, format!("subject {}", subject.name)));
+        }
+    }
+    while !pending.is_empty() {
+        let referenced: BTreeSet<VersionKey> =
+            pending.values().flat_map(|version| version.references.values().cloned()).collect();
+        let free: Vec<VersionKey> = pending.keys().filter(|key| !referenced.contains(key)).cloned().collect();
+        if free.is_empty() {
+            return Err(invalid(section.at, "the references of the registered schemas form a cycle"));
+        }
+        for key in free {
+            pending.remove(&key);
+            plan.steps.push((section.at, Step::DeleteSchema(key.0, key.1)));
+        }
+    }
+    Ok(())
+}

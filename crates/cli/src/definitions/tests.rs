@@ -1,0 +1,90 @@
+//! Files that are accepted, and the line that the error of an invalid one names.
+
+use super::file::File;
+use super::reader::{entries, text};
+use crate::escape::yaml;
+use flotilla_export::yaml::document;
+use std::collections::BTreeMap;
+
+fn error_of(bytes: &[u8]) -> Option<String> {
+    File::decode("f", bytes).and_then(|file| file.parse()).err().map(|failed| failed.to_string())
+}
+
+#[test]
+fn an_error_names_its_line() {
+    for (content, line, expected) in [
+        ("", 1, "expected a mapping"),
+        ("# Nothing\n", 1, "expected a mapping"),
+        ("topics: {}\ntopic: {}", 2, "unknown key \"topic\""),
+        ("topics:\n  a:\n    retention: 1d\n    retension: 1d", 4, "unknown key \"retension\""),
+        ("topics:\n  a:\n    partitions: 1\n    partitions: 2", 4, "duplicate key \"partitions\""),
+        ("topics:\n  a:\n  b:\n  'a':", 4, "duplicate key \"a\""),
+        ("topics:\n  a:\n\tpartitions: 1", 3, "not tabs"),
+        ("topics:\n  a:\n    partitions: 1e3", 3, "partitions is \"1e3\": expected 1 to"),
+        ("topics:\n  a:\n    retention: 7", 3, "retention is \"7\""),
+        ("topics:\n  a:\n    labels:\n      dead-letters-of: b", 4, "the cluster sets"),
+        ("topics:\n  a:\n  a b:", 3, "topic \"a b\""),
+        ("topics:\n- a", 2, "expected a mapping"),
+        ("topics:\n  a: !secret b", 2, "without a tag"),
+        ("topics: {}\n---\nqueues: {}", 2, "more than one document"),
+        ("queues:\n  q:\n    max_attempts: 0", 3, "expected 1 to 1000"),
+        ("queues:\n  q:\n    unique: no", 3, "true or false"),
+        ("queues:\n  q:\n    filter: key =", 3, "filter is"),
+        ("queues:\n  q:\n    backoff: 1h", 2, "exceeds backoff_max 5m"),
+        ("queues:\n  q:\n    order: key\n    fair_by: header:a", 2, "orders by key"),
+        ("schedules:\n  s:\n    topic: t", 2, "either `cron`"),
+        ("schedules:\n  s:\n    every: 1h", 3, "the key topic is missing"),
+        ("schedules:\n  s:\n    topic: t\n    every: 1h\n    value: {\"a\": 1}", 5, "quote text"),
+        ("schemas:\n  s:\n    versions:\n    - format: xml", 4, "expected json-schema"),
+        ("acls:\n- principal: a\n  resource: cluster\n  allow: [raed]", 4, "raed"),
+        ("acls:\n- {principal: a, resource: cluster}", 2, "no operations"),
+        ("quotas:\n- {principal: a, requests: 1}\n- {principal: a, fetch: 1MiB}", 3, "duplicate entry"),
+        ("quotas:\n- principal: a", 2, "no limit"),
+    ] {
+        let error = error_of(content.as_bytes()).unwrap_or_else(|| panic!("{content:?} is accepted"));
+        assert!(
+            error.starts_with(&format!("f:{line}: ")) && error.contains(expected),
+            "{content:?}: {error}"
+        );
+    }
+}
+
+#[test]
+fn a_file_is_read_as_editors_save_it() {
+    let content = "topics:\n  a: &small\n    partitions: 1\n  b: *small\nqueues:\n  a:\nacls: []\n";
+    for (variant, bytes) in crate::saved_files::saved_variants(content) {
+        assert_eq!(error_of(&bytes), None, "{variant}");
+    }
+}
+
+#[test]
+fn names_and_values_remain_text() {
+    let plain = [
+        "no",
+        "On",
+        "1e3",
+        "010",
+        "0x1f",
+        "1.10",
+        "1_000",
+        "null",
+        "~",
+        "true",
+        ".inf",
+        "2026-01-02",
+        "1:30",
+    ];
+    let others =
+        ["", " a ", "*", "<<", "a: b", "# a", "a\n\n", " a\n  b", "a\r\nb", "\ta", "\u{1b}\u{85}\u{feff}"];
+    let exported = |word: &str| (word.to_owned(), yaml::to_string(&BTreeMap::from([(word, word)])).unwrap());
+    let written = plain.map(|word| (word.to_owned(), format!("{word}: {word}")));
+    for (word, content) in plain.into_iter().chain(others).map(exported).chain(written) {
+        let root = document::parse(&content).unwrap();
+        let entry = &entries(&root).unwrap()[0];
+        assert_eq!(
+            (entry.key.as_str(), text(&entry.value).unwrap()),
+            (word.as_str(), word.as_str()),
+            "{content}"
+        );
+    }
+}
