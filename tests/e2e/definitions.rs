@@ -54,6 +54,9 @@ async fn an_export_recreates_a_cluster_and_a_second_apply_changes_nothing() {
     }
 
     let empty = "topics: {}\nqueues: {}\nschedules: {}\nschema_compatibility: backward\nschemas: {}\nacls: []\nquotas: []\n";
+    let pruned = first.run("apply - --prune --yes", empty).succeeded();
+    assert!(pruned.errors.contains("schema unit@2 is not pruned"), "{pruned:?}");
+    first.run("schema delete total --permanent --yes", "").succeeded();
     first.run("apply - --prune --yes", empty).succeeded();
     assert_eq!(first.run("export", "").succeeded().out, empty);
     first.run("topic describe emails.emails.dlq", "").succeeded();
@@ -73,7 +76,7 @@ async fn a_file_that_cannot_be_applied_changes_nothing() {
     for (rest, flags, expected) in [
         ("topics: {no: {partitions: 2}}", "", "cannot decrease"),
         ("topics: {a: {replication_factor: 3}}", "", "exceeds the number of nodes"),
-        ("topics: {}", " --prune --yes", "which queue billing uses"),
+        ("topics: {}", " --prune --yes", "would delete topic emails"),
         ("queues: {a: {topics: [b]}}", "", "topic b does not exist"),
         ("queues: {a: {}}\nschedules: {s: {topic: a, cron: '0 24 * * *'}}", "", "at position 3"),
         ("schemas: {total: {versions: [{format: avro, definition: '\"int\"'}]}}", "", "not full compatible"),

@@ -269,7 +269,9 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
         Reason::NotFound if is_about("drain") => {
             Some("`flotilla cluster nodes` shows the state of each node")
         }
-        Reason::NotFound if is_about("group") => Some("`flotilla group list` lists the groups"),
+        Reason::NotFound if is_about("group") => {
+            Some("`flotilla group list` lists the groups, and `flotilla queue list` the queues")
+        }
         Reason::NotFound if is_about("transaction") => {
             Some("`flotilla txn list` lists the transactional ids")
         }

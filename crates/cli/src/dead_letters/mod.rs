@@ -206,7 +206,7 @@ async fn list(session: &Session, arguments: ListArguments) -> Result<(), Failed>
         Some(writer) => print_records(&admin, &writer.with_decoder(decoder), &letters).await?,
         // The default table has no values.
         None if printer.format == Output::Table => {
-            printer.list(letters.iter().map(detailed_row).collect())?
+            printer.list(letters.iter().map(detailed_row).collect())?;
         }
         None => {
             let mut rows = Vec::new();

@@ -88,7 +88,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     let is_verbose = session.shows_progress() && !printer.format.is_json();
     if plan.undeclared > 0 && is_verbose {
         eprintln!(
-            "{} not in the file; --prune deletes them",
+            "{} not in the file; only --prune deletes objects",
             counted_as(plan.undeclared as u64, "object is", "objects are")
         );
     }
@@ -125,7 +125,8 @@ fn deletion_prompt(plan: &Plan) -> String {
     let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
     plan.deletions().for_each(|change| *kinds.entry(change.kind).or_default() += 1);
     let records = if kinds.contains_key("topic") { ", including all records of the topics" } else { "" };
-    let counts: Vec<String> = kinds.into_iter().map(|(kind, count)| counted(count, kind)).collect();
+    let noun = |kind| if kind == "acl" { "ACL" } else { kind };
+    let counts: Vec<String> = kinds.into_iter().map(|(kind, count)| counted(count, noun(kind))).collect();
     format!("delete {}{records}", counts.join(", "))
 }
 

@@ -11,7 +11,7 @@ use flotilla_client::Admin;
 use flotilla_client::queue::admin::{DeleteOptions, QueueChanges, QueueGroup, QueuePolicy, QueueSettings};
 use flotilla_export::yaml::document::{Entry, NodeId};
 use flotilla_types::queue_settings::Setting;
-use flotilla_types::{Reason, TopicName, name};
+use flotilla_types::{Reason, TopicName, dead_letter, name};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone)]
@@ -89,10 +89,12 @@ impl Queue {
             .fold(fields, |fields, (name, text)| fields.with_setting(name, Some(text.clone())))
     }
 
-    /// Its topics and its dead-letter topic, each with the description of this queue.
+    /// Its topics and their dead-letter topics, each with the description of this queue.
     pub(super) fn uses(&self) -> impl Iterator<Item = (String, String)> {
-        let topics = self.topics.iter().chain(&self.policy.dead_letter_topic);
-        topics.map(|topic| (topic.clone(), format!("queue {}", self.name)))
+        let configured = self.policy.dead_letter_topic.as_deref();
+        let both =
+            move |topic: &String| [topic.clone(), dead_letter::topic_name(configured, topic, &self.name)];
+        self.topics.iter().flat_map(both).map(|topic| (topic, format!("queue {}", self.name)))
     }
 
     fn check_topics(&self, topics: &Topics) -> Result<()> {

@@ -114,7 +114,7 @@ pub(super) async fn plan(
             if let Some(before) = &mut before {
                 before.partition.take_if(|_| spec.partition.is_none());
             }
-            if before.as_ref() != Some(spec) {
+            if before.as_ref().map(|before| fields(before, paused)) != Some(fields(spec, paused)) {
                 validate(admin, (state, topics), *at, spec).await?;
                 plan.steps.push((*at, Step::PutSchedule(spec.clone())));
             }

@@ -289,47 +289,40 @@ pub(super) fn check_topics(topics: &[Topic], declared: &BTreeMap<&str, Vec<Schem
     Ok(())
 }
 
-/// Soft-deletes the versions that are not declared, each before those that it references.
+/// Soft-deletes the versions that are neither declared nor referenced.
 pub(super) fn prune(
     state: &State,
     section: &Section<Subject>,
     topics: &Topics,
     plan: &mut Plan,
 ) -> Result<()> {
-    let kept: BTreeSet<VersionKey> =
+    let declared: BTreeSet<VersionKey> =
         plan.versions.iter().map(|((name, _), number)| (name.clone(), *number)).collect();
-    let mut pending = registered(state);
-    pending.retain(|key, _| !kept.contains(key) && plan.deletes("schema", &name_of(key)));
-    let is_deleted = |name: &str| {
-        pending.keys().any(|key| key.0 == name) && section.items.iter().all(|subject| subject.name != name)
-    };
-    let in_use = |name: &str, user: String| {
-        invalid(
-            section.at,
-            format!("--prune would delete subject {name}, which {user} uses; declare the subject"),
-        )
-    };
-    for topic in topics.values().filter(|topic| !plan.is_deleted("topic", &topic.name)) {
-        if let Some(name) = topic.settings.schema_subject.as_ref().filter(|name| is_deleted(name.as_str())) {
-            return Err(in_use(name.as_str(), format!("topic {}", topic.name)));
-        }
-    }
-    for subject in &section.items {
-        let mut references = subject.versions.iter().flat_map(|version| version.references.values());
-        if let Some((name, _)) = references.find(|(name, _)| is_deleted(name)) {
-            return Err(in_use(name, format!("subject {}", subject.name)));
-        }
-    }
-    while !pending.is_empty() {
-        let referenced: BTreeSet<VersionKey> =
-            pending.values().flat_map(|version| version.references.values().cloned()).collect();
-        let free: Vec<VersionKey> = pending.keys().filter(|key| !referenced.contains(key)).cloned().collect();
-        if free.is_empty() {
-            return Err(invalid(section.at, "the references of the registered schemas form a cycle"));
-        }
-        for key in free {
-            pending.remove(&key);
+    let versions = section.items.iter().flat_map(|subject| &subject.versions);
+    let references: BTreeSet<&VersionKey> =
+        versions.flat_map(|version| version.references.values()).collect();
+    let mut remaining: BTreeSet<String> = section.items.iter().map(|subject| subject.name.clone()).collect();
+    // A reference to a declared subject has the file's number.
+    let external: BTreeSet<_> =
+        references.into_iter().filter(|(name, _)| !remaining.contains(name)).collect();
+    for key in registered(state).into_keys().filter(|key| !declared.contains(key)) {
+        if state.referenced.contains(&key) || external.contains(&key) {
+            let why = "because another schema references it, even if that is soft-deleted";
+            plan.warnings
+                .extend(plan.prunes.then(|| format!("schema {} is not pruned, {why}", name_of(&key))));
+        } else if plan.deletes("schema", &name_of(&key)) {
             plan.steps.push((section.at, Step::DeleteSchema(key.0, key.1)));
+            continue;
+        }
+        remaining.insert(key.0);
+    }
+    for topic in topics.values().filter(|topic| !plan.is_deleted("topic", &topic.name)) {
+        if let Some(name) = &topic.settings.schema_subject
+            && plan.prunes
+            && !remaining.contains(name.as_str())
+        {
+            let why = format!("--prune would delete subject {name}, which topic {} uses", topic.name);
+            return Err(invalid(section.at, format!("{why}; declare the subject")));
         }
     }
     Ok(())

@@ -10,7 +10,7 @@ use flotilla_types::file::FileKind;
 use flotilla_types::quota::QuotaEntry;
 use flotilla_types::{Permission, Reason, ResourceClass, token};
 use futures::{StreamExt, TryStreamExt, stream};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const REQUESTS_IN_FLIGHT: usize = 16;
 
@@ -20,6 +20,8 @@ pub(super) struct State {
     pub schedules: BTreeMap<String, Schedule>,
     /// Each subject with its versions in order, except the soft-deleted ones.
     pub subjects: BTreeMap<String, (Subject, Vec<RegisteredSchema>)>,
+    /// The versions that another one references, even a soft-deleted one. The registry does not delete them.
+    pub referenced: BTreeSet<(String, i32)>,
     /// `None` if the caller may not read it.
     pub compatibility: Option<Compatibility>,
     /// The error is the denial for a caller who is not an administrator.
@@ -53,17 +55,21 @@ impl State {
             Err(error) if is_denied(&error) => None,
             result => Some(result?),
         };
+        let versions = admin.schema_versions("", true).await?;
+        let references = versions.iter().flat_map(|version| &version.references);
+        let referenced = references.map(|to| (to.subject.clone(), to.version)).collect();
         let (topics, queues, schedules, subjects) = tokio::try_join!(
             admin.describe_topics(),
             queues(admin),
             admin.list_schedules(None),
-            subjects(admin)
+            subjects(admin, versions)
         )?;
         Ok(Self {
             topics: topics.into_iter().map(|found| (found.topic.topic.clone(), found)).collect(),
             queues,
             schedules: schedules.into_iter().map(|found| (found.spec.name.clone(), found)).collect(),
             subjects,
+            referenced,
             compatibility,
             security,
         })
@@ -132,13 +138,17 @@ async fn queues(admin: &Admin) -> Result<BTreeMap<String, (QueueGroup, QueueSett
     Ok(queues)
 }
 
-async fn subjects(admin: &Admin) -> Result<BTreeMap<String, (Subject, Vec<RegisteredSchema>)>, Error> {
+/// Fetches the definitions of the listed versions that are not deleted.
+async fn subjects(
+    admin: &Admin,
+    mut versions: Vec<RegisteredSchema>,
+) -> Result<BTreeMap<String, (Subject, Vec<RegisteredSchema>)>, Error> {
+    versions.retain(|version| !version.deleted);
     let listed = admin.subjects(false).await?.into_iter();
     let mut subjects: BTreeMap<_, _> =
         listed.map(|found| (found.subject.clone(), (found, Vec::new()))).collect();
     let fetch = async |listed: RegisteredSchema| admin.schema(&listed.subject, Some(listed.version)).await;
-    let mut versions =
-        stream::iter(admin.schema_versions("", false).await?).map(fetch).buffered(REQUESTS_IN_FLIGHT);
+    let mut versions = stream::iter(versions).map(fetch).buffered(REQUESTS_IN_FLIGHT);
     while let Some(version) = versions.try_next().await? {
         if let Some((_, all)) = subjects.get_mut(&version.subject) {
             all.push(version);

@@ -14,7 +14,7 @@ fn error_of(bytes: &[u8]) -> Option<String> {
 fn an_error_names_its_line() {
     for (content, line, expected) in [
         ("", 1, "expected a mapping"),
-        ("# Nothing\n", 1, "expected a mapping"),
+        ("# Nothing\n", 2, "expected a mapping"),
         ("topics: {}\ntopic: {}", 2, "unknown key \"topic\""),
         ("topics:\n  a:\n    retention: 1d\n    retension: 1d", 4, "unknown key \"retension\""),
         ("topics:\n  a:\n    partitions: 1\n    partitions: 2", 4, "duplicate key \"partitions\""),

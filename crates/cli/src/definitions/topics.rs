@@ -108,8 +108,12 @@ fn user_topics(state: &State) -> impl Iterator<Item = (&String, &TopicDescriptio
     })
 }
 
+/// Includes a dead-letter topic that a queue reads or a schedule writes, because a new cluster needs it first.
 pub(super) fn export(state: &State) -> BTreeMap<&String, Fields> {
-    user_topics(state).map(|(name, found)| (name, Topic::of(found).fields())).collect()
+    let read = state.queues.values().flat_map(|(group, _)| &group.topics);
+    let used = read.chain(state.schedules.values().map(|schedule| &schedule.spec.topic));
+    let topics = user_topics(state).chain(used.filter_map(|name| state.topics.get_key_value(name)));
+    topics.map(|(name, found)| (name, Topic::of(found).fields())).collect()
 }
 
 /// The topics that exist after a plan, by name.

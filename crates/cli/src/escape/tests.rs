@@ -18,6 +18,12 @@ const WITHOUT_RESULT: &[&str] = &[
     "schema delete",
     "group delete",
     "group delete-offsets",
+    // An address has only a valid topic name and numbers.
+    "queue send",
+    "queue pause",
+    "queue resume",
+    // Its only format is YAML, for which `definitions::tests` has these cases.
+    "export",
     "token revoke",
     "token generate",
     "access revoke",
@@ -228,6 +234,9 @@ fn a_suggested_command_passes_its_names_through_a_shell() {
         let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
         let words = String::from_utf8(output.stdout).unwrap();
         let parsed = format!("{:?}", Cli::try_parse_from(words.lines()).unwrap());
-        assert!(parsed.contains(&format!("topic: {name:?}, group: {name:?}")), "{command}: {parsed}");
+        assert!(
+            parsed.contains(&format!("topic: Some({name:?}), group: Some({name:?})")),
+            "{command}: {parsed}"
+        );
     }
 }
