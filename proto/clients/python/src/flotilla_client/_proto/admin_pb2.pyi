@@ -20,7 +20,7 @@ SCRAM_MECHANISM_SHA_256: ScramMechanism
 SCRAM_MECHANISM_SHA_512: ScramMechanism
 
 class Topic(_message.Message):
-    __slots__ = ("topic", "topic_id", "partition_count", "replication_factor", "config", "labels", "create_time", "partitions", "warnings")
+    __slots__ = ("topic", "topic_id", "partition_count", "replication_factor", "config", "labels", "create_time", "partitions", "warnings", "effective_config")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -37,6 +37,7 @@ class Topic(_message.Message):
     CREATE_TIME_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    EFFECTIVE_CONFIG_FIELD_NUMBER: _ClassVar[int]
     topic: str
     topic_id: str
     partition_count: int
@@ -46,7 +47,8 @@ class Topic(_message.Message):
     create_time: _timestamp_pb2.Timestamp
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionState]
     warnings: Warnings
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., config: _Optional[_Union[TopicConfig, _Mapping]] = ..., labels: _Optional[_Mapping[str, str]] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., warnings: _Optional[_Union[Warnings, _Mapping]] = ...) -> None: ...
+    effective_config: TopicConfig
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., config: _Optional[_Union[TopicConfig, _Mapping]] = ..., labels: _Optional[_Mapping[str, str]] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., warnings: _Optional[_Union[Warnings, _Mapping]] = ..., effective_config: _Optional[_Union[TopicConfig, _Mapping]] = ...) -> None: ...
 
 class Warnings(_message.Message):
     __slots__ = ("messages",)

@@ -273,18 +273,20 @@ class SettleRequest(_message.Message):
     OUTCOME_REJECT: SettleRequest.Outcome
     OUTCOME_EXTEND: SettleRequest.Outcome
     class Settlement(_message.Message):
-        __slots__ = ("delivery_id", "outcome", "delay", "reason", "unprocessed")
+        __slots__ = ("delivery_id", "outcome", "delay", "reason", "unprocessed", "stack")
         DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
         OUTCOME_FIELD_NUMBER: _ClassVar[int]
         DELAY_FIELD_NUMBER: _ClassVar[int]
         REASON_FIELD_NUMBER: _ClassVar[int]
         UNPROCESSED_FIELD_NUMBER: _ClassVar[int]
+        STACK_FIELD_NUMBER: _ClassVar[int]
         delivery_id: bytes
         outcome: SettleRequest.Outcome
         delay: _duration_pb2.Duration
         reason: str
         unprocessed: bool
-        def __init__(self, delivery_id: _Optional[bytes] = ..., outcome: _Optional[_Union[SettleRequest.Outcome, str]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., reason: _Optional[str] = ..., unprocessed: bool = ...) -> None: ...
+        stack: str
+        def __init__(self, delivery_id: _Optional[bytes] = ..., outcome: _Optional[_Union[SettleRequest.Outcome, str]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., reason: _Optional[str] = ..., unprocessed: bool = ..., stack: _Optional[str] = ...) -> None: ...
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     SETTLEMENTS_FIELD_NUMBER: _ClassVar[int]
     group_id: str
@@ -367,7 +369,7 @@ class JobSelector(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., message_id: _Optional[str] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., positions: _Optional[_Iterable[_Union[CancelRequest.Position, _Mapping]]] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "state", "attempts", "last_error", "worker", "due", "lease_expires", "cancel_requested", "key", "message_id", "trace_id", "enqueued")
+    __slots__ = ("topic", "partition", "offset", "state", "attempts", "last_error", "worker", "due", "lease_expires", "cancel_requested", "key", "message_id", "trace_id", "enqueued", "stack")
     class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         STATE_UNSPECIFIED: _ClassVar[Job.State]
@@ -412,6 +414,7 @@ class Job(_message.Message):
     MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
     TRACE_ID_FIELD_NUMBER: _ClassVar[int]
     ENQUEUED_FIELD_NUMBER: _ClassVar[int]
+    STACK_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
@@ -426,7 +429,119 @@ class Job(_message.Message):
     message_id: str
     trace_id: str
     enqueued: _timestamp_pb2.Timestamp
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., state: _Optional[_Union[Job.State, str]] = ..., attempts: _Optional[int] = ..., last_error: _Optional[str] = ..., worker: _Optional[str] = ..., due: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., lease_expires: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., cancel_requested: bool = ..., key: _Optional[bytes] = ..., message_id: _Optional[str] = ..., trace_id: _Optional[str] = ..., enqueued: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    stack: str
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., state: _Optional[_Union[Job.State, str]] = ..., attempts: _Optional[int] = ..., last_error: _Optional[str] = ..., worker: _Optional[str] = ..., due: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., lease_expires: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., cancel_requested: bool = ..., key: _Optional[bytes] = ..., message_id: _Optional[str] = ..., trace_id: _Optional[str] = ..., enqueued: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stack: _Optional[str] = ...) -> None: ...
+
+class RetryJobRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "partition", "offset")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    partition: int
+    offset: int
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class RetryJobResponse(_message.Message):
+    __slots__ = ("previous_state",)
+    PREVIOUS_STATE_FIELD_NUMBER: _ClassVar[int]
+    previous_state: Job.State
+    def __init__(self, previous_state: _Optional[_Union[Job.State, str]] = ...) -> None: ...
+
+class ListQueuesRequest(_message.Message):
+    __slots__ = ("group_id", "page_size", "page_token")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    page_size: int
+    page_token: str
+    def __init__(self, group_id: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class ListQueuesResponse(_message.Message):
+    __slots__ = ("queues", "next_page_token")
+    QUEUES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    queues: _containers.RepeatedCompositeFieldContainer[QueueOverview]
+    next_page_token: str
+    def __init__(self, queues: _Optional[_Iterable[_Union[QueueOverview, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class QueueOverview(_message.Message):
+    __slots__ = ("group_id", "topics", "state", "depth", "waiting", "delayed", "running", "retrying", "dead", "workers", "oldest_age", "completed_per_minute", "failed_per_minute", "consecutive_failures", "last_error", "paused_until", "partial")
+    class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        STATE_UNSPECIFIED: _ClassVar[QueueOverview.State]
+        STATE_IDLE: _ClassVar[QueueOverview.State]
+        STATE_ACTIVE: _ClassVar[QueueOverview.State]
+        STATE_PAUSED: _ClassVar[QueueOverview.State]
+        STATE_FAILING: _ClassVar[QueueOverview.State]
+    STATE_UNSPECIFIED: QueueOverview.State
+    STATE_IDLE: QueueOverview.State
+    STATE_ACTIVE: QueueOverview.State
+    STATE_PAUSED: QueueOverview.State
+    STATE_FAILING: QueueOverview.State
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    DEPTH_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    DELAYED_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_FIELD_NUMBER: _ClassVar[int]
+    RETRYING_FIELD_NUMBER: _ClassVar[int]
+    DEAD_FIELD_NUMBER: _ClassVar[int]
+    WORKERS_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_AGE_FIELD_NUMBER: _ClassVar[int]
+    COMPLETED_PER_MINUTE_FIELD_NUMBER: _ClassVar[int]
+    FAILED_PER_MINUTE_FIELD_NUMBER: _ClassVar[int]
+    CONSECUTIVE_FAILURES_FIELD_NUMBER: _ClassVar[int]
+    LAST_ERROR_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_UNTIL_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topics: _containers.RepeatedScalarFieldContainer[str]
+    state: QueueOverview.State
+    depth: int
+    waiting: int
+    delayed: int
+    running: int
+    retrying: int
+    dead: int
+    workers: int
+    oldest_age: _duration_pb2.Duration
+    completed_per_minute: float
+    failed_per_minute: float
+    consecutive_failures: int
+    last_error: str
+    paused_until: _timestamp_pb2.Timestamp
+    partial: bool
+    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., state: _Optional[_Union[QueueOverview.State, str]] = ..., depth: _Optional[int] = ..., waiting: _Optional[int] = ..., delayed: _Optional[int] = ..., running: _Optional[int] = ..., retrying: _Optional[int] = ..., dead: _Optional[int] = ..., workers: _Optional[int] = ..., oldest_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., completed_per_minute: _Optional[float] = ..., failed_per_minute: _Optional[float] = ..., consecutive_failures: _Optional[int] = ..., last_error: _Optional[str] = ..., paused_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., partial: bool = ...) -> None: ...
+
+class DeleteQueueRequest(_message.Message):
+    __slots__ = ("group_id", "force", "validate_only")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    force: bool
+    validate_only: bool
+    def __init__(self, group_id: _Optional[str] = ..., force: bool = ..., validate_only: bool = ...) -> None: ...
+
+class DeleteQueueResponse(_message.Message):
+    __slots__ = ("deleted_topics", "kept_topics")
+    class KeptTopicsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    DELETED_TOPICS_FIELD_NUMBER: _ClassVar[int]
+    KEPT_TOPICS_FIELD_NUMBER: _ClassVar[int]
+    deleted_topics: _containers.RepeatedScalarFieldContainer[str]
+    kept_topics: _containers.ScalarMap[str, str]
+    def __init__(self, deleted_topics: _Optional[_Iterable[str]] = ..., kept_topics: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class GetJobRequest(_message.Message):
     __slots__ = ("group_id", "topic", "partition", "offset")
@@ -495,7 +610,7 @@ class RescheduleResponse(_message.Message):
     def __init__(self, rescheduled: _Optional[int] = ..., leased: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class DeadLetter(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "group_id", "cause", "reason", "delivery_count", "first_delivery", "dead_lettered", "trace_id", "record", "stored_in", "stored_offset", "timestamp_ms", "deliver_at_ms", "expire_at_ms", "correlation_id", "schema_id")
+    __slots__ = ("topic", "partition", "offset", "group_id", "cause", "reason", "delivery_count", "first_delivery", "dead_lettered", "trace_id", "record", "stored_in", "stored_offset", "timestamp_ms", "deliver_at_ms", "expire_at_ms", "correlation_id", "schema_id", "stack")
     class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CAUSE_UNSPECIFIED: _ClassVar[DeadLetter.Cause]
@@ -526,6 +641,7 @@ class DeadLetter(_message.Message):
     EXPIRE_AT_MS_FIELD_NUMBER: _ClassVar[int]
     CORRELATION_ID_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_ID_FIELD_NUMBER: _ClassVar[int]
+    STACK_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
@@ -544,7 +660,8 @@ class DeadLetter(_message.Message):
     expire_at_ms: int
     correlation_id: str
     schema_id: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., group_id: _Optional[str] = ..., cause: _Optional[_Union[DeadLetter.Cause, str]] = ..., reason: _Optional[str] = ..., delivery_count: _Optional[int] = ..., first_delivery: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., dead_lettered: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., trace_id: _Optional[str] = ..., record: _Optional[_Union[_records_pb2.Record, _Mapping]] = ..., stored_in: _Optional[_Union[_records_pb2.TopicPartition, _Mapping]] = ..., stored_offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., deliver_at_ms: _Optional[int] = ..., expire_at_ms: _Optional[int] = ..., correlation_id: _Optional[str] = ..., schema_id: _Optional[int] = ...) -> None: ...
+    stack: str
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., group_id: _Optional[str] = ..., cause: _Optional[_Union[DeadLetter.Cause, str]] = ..., reason: _Optional[str] = ..., delivery_count: _Optional[int] = ..., first_delivery: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., dead_lettered: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., trace_id: _Optional[str] = ..., record: _Optional[_Union[_records_pb2.Record, _Mapping]] = ..., stored_in: _Optional[_Union[_records_pb2.TopicPartition, _Mapping]] = ..., stored_offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., deliver_at_ms: _Optional[int] = ..., expire_at_ms: _Optional[int] = ..., correlation_id: _Optional[str] = ..., schema_id: _Optional[int] = ..., stack: _Optional[str] = ...) -> None: ...
 
 class ListDeadLettersRequest(_message.Message):
     __slots__ = ("group_id", "topic", "page_size", "page_token", "filter")

@@ -22,7 +22,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/queue.proto.
  */
 export const file_flotilla_v1_queue: GenFile = /*@__PURE__*/
-  fileDesc("ChdmbG90aWxsYS92MS9xdWV1ZS5wcm90bxILZmxvdGlsbGEudjEi7wMKC1F1ZXVlUG9saWN5EjEKDmxlYXNlX2R1cmF0aW9uGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDm1heF9kZWxpdmVyaWVzGAIgASgFEhUKDW1heF9pbl9mbGlnaHQYAyABKAUSLQoFb3JkZXIYBCABKA4yHi5mbG90aWxsYS52MS5RdWV1ZVBvbGljeS5PcmRlchIxCgdiYWNrb2ZmGAUgASgLMiAuZmxvdGlsbGEudjEuUXVldWVQb2xpY3kuQmFja29mZhIZChFkZWFkX2xldHRlcl90b3BpYxgGIAEoCRIjChZkZWFkX2xldHRlcl9jb3B5X3ZhbHVlGAcgASgISACIAQEagQEKB0JhY2tvZmYSKgoHaW5pdGlhbBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhImCgNtYXgYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKbXVsdGlwbGllchgDIAEoARIOCgZqaXR0ZXIYBCABKAEiPQoFT3JkZXISFQoRT1JERVJfVU5TUEVDSUZJRUQQABIOCgpPUkRFUl9OT05FEAESDQoJT1JERVJfS0VZEAJCGQoXX2RlYWRfbGV0dGVyX2NvcHlfdmFsdWUiQgoEUmF0ZRIPCgdyZWNvcmRzGAEgASgDEikKBnBlcmlvZBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiK6BwoOUmVjZWl2ZVJlcXVlc3QSMAoEb3BlbhgBIAEoCzIgLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXF1ZXN0Lk9wZW5IABIlCgZjcmVkaXQYAiABKAsyEy5mbG90aWxsYS52MS5DcmVkaXRIABIsCgZzZXR0bGUYAyABKAsyGi5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0SAASPwoMY3JlZGl0X2xpbWl0GAQgASgLMicuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QuQ3JlZGl0TGltaXRIABoeCgtDcmVkaXRMaW1pdBIPCgdyZWNvcmRzGAEgASgDGuwDCgRPcGVuEhAKCGdyb3VwX2lkGAEgASgJEhEKCW1lbWJlcl9pZBgCIAEoCRIUCgxtZW1iZXJfZXBvY2gYAyABKAMSLwoKcGFydGl0aW9ucxgEIAMoCzIbLmZsb3RpbGxhLnYxLlRvcGljUGFydGl0aW9uEiMKBmNyZWRpdBgFIAEoCzITLmZsb3RpbGxhLnYxLkNyZWRpdBIjCgZmaWx0ZXIYBiABKAsyEy5mbG90aWxsYS52MS5GaWx0ZXISDAoEaGVsZBgHIAMoDBIWCg5jb25maXJtc19zdGFydBgIIAEoCBIUCgxyZXBvcnRfZ3JvdXAYCSABKAgSFQoNcmVxdWlyZV9ncm91cBgKIAEoCBIwCgVwcm9iZRgLIAEoDjIhLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXF1ZXN0LlByb2JlEg4KBmNhbmFyeRgMIAEoCBITCgtyZXBvcnRfaWRsZRgNIAEoCBJBCg50ZW5hbnRfYnJlYWtlchgOIAEoCzIpLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXF1ZXN0LlRlbmFudEJyZWFrZXISEAoIc2VxdWVuY2UYDyABKAQSFQoNY3JlZGl0X2xpbWl0cxgQIAEoCBIYChByZXBvcnRfY2FuY2VsbGVkGBEgASgIGnkKDVRlbmFudEJyZWFrZXISEAoIZmFpbHVyZXMYASABKAUSKAoFcGF1c2UYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SLAoJcGF1c2VfbWF4GAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIksKBVByb2JlEhUKEVBST0JFX1VOU1BFQ0lGSUVEEAASFAoQUFJPQkVfRlJFU0hfT05MWRABEhUKEVBST0JFX0ZSRVNIX0ZJUlNUEAJCCQoHcmVxdWVzdCLrBgoPUmVjZWl2ZVJlc3BvbnNlEi0KCmRlbGl2ZXJpZXMYASABKAsyFy5mbG90aWxsYS52MS5EZWxpdmVyaWVzSAASLgoHc2V0dGxlZBgCIAEoCzIbLmZsb3RpbGxhLnYxLlNldHRsZVJlc3BvbnNlSAASLAoKbGVhc2VfbG9zdBgDIAEoCzIWLmZsb3RpbGxhLnYxLkxlYXNlTG9zdEgAEjgKBWdyb3VwGAQgASgLMicuZmxvdGlsbGEudjEuUmVjZWl2ZVJlc3BvbnNlLkdyb3VwU3RhdGVIABIOCgRpZGxlGAUgASgISAASMwoFZW1wdHkYBiABKAsyIi5mbG90aWxsYS52MS5SZWNlaXZlUmVzcG9uc2UuRW1wdHlIABI7CgljYW5jZWxsZWQYByABKAsyJi5mbG90aWxsYS52MS5SZWNlaXZlUmVzcG9uc2UuQ2FuY2VsbGVkSAAaBwoFRW1wdHkaIQoJQ2FuY2VsbGVkEhQKDGRlbGl2ZXJ5X2lkcxgBIAMoDBrWAwoKR3JvdXBTdGF0ZRIPCgdjcmVhdGVkGAEgASgIEi8KDWN1c3RvbV9wb2xpY3kYAiABKAsyGC5mbG90aWxsYS52MS5RdWV1ZVBvbGljeRIjCgZmaWx0ZXIYAyABKAsyEy5mbG90aWxsYS52MS5GaWx0ZXISIwoIbWF4X3JhdGUYBCABKAsyES5mbG90aWxsYS52MS5SYXRlEhsKDmNhbmFyeV9wZXJjZW50GAUgASgBSACIAQESDgoGY2FuYXJ5GAYgASgIEhMKC3JlcG9ydF9pZGxlGAcgASgIEhMKC3ByaW9yaXR5X2J5GAggASgJEg8KB2ZhaXJfYnkYCSABKAkSIAoYbWF4X2luX2ZsaWdodF9wZXJfdGVuYW50GAogASgFElIKDnF1ZXVlX3NldHRpbmdzGAsgAygLMjouZmxvdGlsbGEudjEuUmVjZWl2ZVJlc3BvbnNlLkdyb3VwU3RhdGUuUXVldWVTZXR0aW5nc0VudHJ5EhUKDWNyZWRpdF9saW1pdHMYDCABKAgaNAoSUXVldWVTZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEQoPX2NhbmFyeV9wZXJjZW50QgoKCHJlc3BvbnNlIjcKCkRlbGl2ZXJpZXMSKQoKZGVsaXZlcmllcxgBIAMoCzIVLmZsb3RpbGxhLnYxLkRlbGl2ZXJ5Iu8CCghEZWxpdmVyeRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEhMKC2RlbGl2ZXJ5X2lkGAQgASgMEhYKDmRlbGl2ZXJ5X2NvdW50GAUgASgFEhUKDWFjcXVpcmVfY291bnQYBiABKAUSMQoNbGVhc2VfZXhwaXJlcxgHIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMdGltZXN0YW1wX21zGAggASgDEiMKBnJlY29yZBgJIAEoCzITLmZsb3RpbGxhLnYxLlJlY29yZBIWCglzY2hlbWFfaWQYCiABKAVIAIgBARIVCg1jb25maXJtX3N0YXJ0GAsgASgIEhUKCHByaW9yaXR5GAwgASgFSAGIAQESEwoGdGVuYW50GA0gASgGSAKIAQFCDAoKX3NjaGVtYV9pZEILCglfcHJpb3JpdHlCCQoHX3RlbmFudCIhCglMZWFzZUxvc3QSFAoMZGVsaXZlcnlfaWRzGAEgAygMIrMBCgtQdWxsUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRITCgttYXhfcmVjb3JkcxgDIAEoBRITCgttYXhfd2FpdF9tcxgEIAEoBRI2Cg5sZWFzZV9kdXJhdGlvbhgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBmNhbmFyeRgGIAEoCEIRCg9fbGVhc2VfZHVyYXRpb24iWwoMUHVsbFJlc3BvbnNlEikKCmRlbGl2ZXJpZXMYASADKAsyFS5mbG90aWxsYS52MS5EZWxpdmVyeRIOCgZjYW5hcnkYAiABKAgSEAoId2FybmluZ3MYAyADKAkimgMKDVNldHRsZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSOgoLc2V0dGxlbWVudHMYAiADKAsyJS5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0LlNldHRsZW1lbnQatAEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAwSMwoHb3V0Y29tZRgCIAEoDjIiLmZsb3RpbGxhLnYxLlNldHRsZVJlcXVlc3QuT3V0Y29tZRItCgVkZWxheRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBnJlYXNvbhgEIAEoCRITCgt1bnByb2Nlc3NlZBgFIAEoCEIICgZfZGVsYXkigwEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEg8KC09VVENPTUVfQUNLEAESEwoPT1VUQ09NRV9SRUxFQVNFEAISEQoNT1VUQ09NRV9SRVRSWRADEhIKDk9VVENPTUVfUkVKRUNUEAQSEgoOT1VUQ09NRV9FWFRFTkQQBSJgCgxTZXR0bGVSZXN1bHQSEwoLZGVsaXZlcnlfaWQYASABKAwSIQoFZXJyb3IYAiABKAsyEi5mbG90aWxsYS52MS5FcnJvchIYChBjYW5jZWxfcmVxdWVzdGVkGAMgASgIIjwKDlNldHRsZVJlc3BvbnNlEioKB3Jlc3VsdHMYASADKAsyGS5mbG90aWxsYS52MS5TZXR0bGVSZXN1bHQirAIKDUNhbmNlbFJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSEAoDa2V5GAMgASgMSACIAQESIwoGZmlsdGVyGAQgASgLMhMuZmxvdGlsbGEudjEuRmlsdGVyEjYKCXBvc2l0aW9ucxgFIAMoCzIjLmZsb3RpbGxhLnYxLkNhbmNlbFJlcXVlc3QuUG9zaXRpb24SFQoNdmFsaWRhdGVfb25seRgGIAEoCBISCgpwYWdlX3Rva2VuGAcgASgJEhIKCm1lc3NhZ2VfaWQYCCABKAkSFQoNcmV2b2tlX2xlYXNlcxgJIAEoCBotCghQb3NpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSDgoGb2Zmc2V0GAIgASgDQgYKBF9rZXkioAEKDkNhbmNlbFJlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoAxIOCgZsZWFzZWQYAiABKAMSFgoOcGVuZGluZ19jb21taXQYAyABKAMSEAoIcmVwbGF5ZWQYBCABKAMSEQoJYXJjaGl2aW5nGAUgASgDEhcKD25leHRfcGFnZV90b2tlbhgGIAEoCRIVCg1jb3ZlcnNfbGVhc2VkGAcgASgIIpgBCgtKb2JTZWxlY3RvchIQCgNrZXkYASABKAxIAIgBARISCgptZXNzYWdlX2lkGAIgASgJEiMKBmZpbHRlchgDIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchI2Cglwb3NpdGlvbnMYBCADKAsyIy5mbG90aWxsYS52MS5DYW5jZWxSZXF1ZXN0LlBvc2l0aW9uQgYKBF9rZXkilQUKA0pvYhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEiUKBXN0YXRlGAQgASgOMhYuZmxvdGlsbGEudjEuSm9iLlN0YXRlEhAKCGF0dGVtcHRzGAUgASgFEhIKCmxhc3RfZXJyb3IYBiABKAkSDgoGd29ya2VyGAcgASgJEicKA2R1ZRgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMQoNbGVhc2VfZXhwaXJlcxgJIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASGAoQY2FuY2VsX3JlcXVlc3RlZBgKIAEoCBIQCgNrZXkYCyABKAxIAIgBARISCgptZXNzYWdlX2lkGAwgASgJEhAKCHRyYWNlX2lkGA0gASgJEiwKCGVucXVldWVkGA4gASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCKaAgoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIRCg1TVEFURV9XQUlUSU5HEAESEQoNU1RBVEVfREVMQVlFRBACEhEKDVNUQVRFX1JVTk5JTkcQAxISCg5TVEFURV9SRVRSWUlORxAEEg4KClNUQVRFX0RFQUQQBRITCg9TVEFURV9DQU5DRUxMRUQQBhISCg5TVEFURV9GSU5JU0hFRBAHEhEKDVNUQVRFX0VYUElSRUQQCBIRCg1TVEFURV9TS0lQUEVEEAkSEQoNU1RBVEVfU0VUVExFRBAKEhUKEVNUQVRFX1VOQ09NTUlUVEVEEAsSEQoNU1RBVEVfREVMRVRFRBAMEhEKDVNUQVRFX1VOS05PV04QDUIGCgRfa2V5IlMKDUdldEpvYlJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgFEg4KBm9mZnNldBgEIAEoAyKtAQoPTGlzdEpvYnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEioKCHNlbGVjdG9yGAMgASgLMhguZmxvdGlsbGEudjEuSm9iU2VsZWN0b3ISJgoGc3RhdGVzGAQgAygOMhYuZmxvdGlsbGEudjEuSm9iLlN0YXRlEhEKCXBhZ2Vfc2l6ZRgFIAEoBRISCgpwYWdlX3Rva2VuGAYgASgJIksKEExpc3RKb2JzUmVzcG9uc2USHgoEam9icxgBIAMoCzIQLmZsb3RpbGxhLnYxLkpvYhIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAki9QEKEVJlc2NoZWR1bGVSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEioKCHNlbGVjdG9yGAMgASgLMhguZmxvdGlsbGEudjEuSm9iU2VsZWN0b3ISJwoDZHVlGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIoCgVkZWxheRgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIVCg12YWxpZGF0ZV9vbmx5GAYgASgIEhIKCnBhZ2VfdG9rZW4YByABKAkSFQoNcmV2b2tlX2xlYXNlcxgIIAEoCCJSChJSZXNjaGVkdWxlUmVzcG9uc2USEwoLcmVzY2hlZHVsZWQYASABKAMSDgoGbGVhc2VkGAIgASgDEhcKD25leHRfcGFnZV90b2tlbhgDIAEoCSLKBQoKRGVhZExldHRlchINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEhAKCGdyb3VwX2lkGAQgASgJEiwKBWNhdXNlGAUgASgOMh0uZmxvdGlsbGEudjEuRGVhZExldHRlci5DYXVzZRIOCgZyZWFzb24YBiABKAkSFgoOZGVsaXZlcnlfY291bnQYByABKAUSMgoOZmlyc3RfZGVsaXZlcnkYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjEKDWRlYWRfbGV0dGVyZWQYCSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCHRyYWNlX2lkGAogASgJEiMKBnJlY29yZBgLIAEoCzITLmZsb3RpbGxhLnYxLlJlY29yZBIuCglzdG9yZWRfaW4YDCABKAsyGy5mbG90aWxsYS52MS5Ub3BpY1BhcnRpdGlvbhIVCg1zdG9yZWRfb2Zmc2V0GA0gASgDEhkKDHRpbWVzdGFtcF9tcxgOIAEoA0gAiAEBEhoKDWRlbGl2ZXJfYXRfbXMYDyABKANIAYgBARIZCgxleHBpcmVfYXRfbXMYECABKANIAogBARIWCg5jb3JyZWxhdGlvbl9pZBgRIAEoCRIWCglzY2hlbWFfaWQYEiABKAVIA4gBASJ5CgVDYXVzZRIVChFDQVVTRV9VTlNQRUNJRklFRBAAEhgKFENBVVNFX01BWF9ERUxJVkVSSUVTEAESEgoOQ0FVU0VfUkVKRUNURUQQAhIRCg1DQVVTRV9FWFBJUkVEEAMSGAoUQ0FVU0VfSU5WQUxJRF9SRUNPUkQQBEIPCg1fdGltZXN0YW1wX21zQhAKDl9kZWxpdmVyX2F0X21zQg8KDV9leHBpcmVfYXRfbXNCDAoKX3NjaGVtYV9pZCJwChZMaXN0RGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEg4KBmZpbHRlchgFIAEoCSJ2ChdMaXN0RGVhZExldHRlcnNSZXNwb25zZRItCgxkZWFkX2xldHRlcnMYASADKAsyFy5mbG90aWxsYS52MS5EZWFkTGV0dGVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRITCgt0b3RhbF9jb3VudBgDIAEoAyK3AgoYUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEg4KBmZpbHRlchgDIAEoCRIWCg5zdG9yZWRfb2Zmc2V0cxgEIAMoAxI4CgRtb2RlGAUgASgOMiouZmxvdGlsbGEudjEuUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0Lk1vZGUSGgoScmVjb3Jkc19wZXJfc2Vjb25kGAYgASgFEhUKDXZhbGlkYXRlX29ubHkYByABKAgSHwoEcmF0ZRgIIAEoCzIRLmZsb3RpbGxhLnYxLlJhdGUiRAoETW9kZRIUChBNT0RFX1VOU1BFQ0lGSUVEEAASEgoOTU9ERV9SRURFTElWRVIQARISCg5NT0RFX1JFUFVCTElTSBACInkKF1B1cmdlRGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEg4KBmZpbHRlchgDIAEoCRIWCg5zdG9yZWRfb2Zmc2V0cxgEIAMoAxIVCg12YWxpZGF0ZV9vbmx5GAUgASgIIrkBChJEZWFkTGV0dGVyUHJvZ3Jlc3MSDwoHbWF0Y2hlZBgBIAEoAxIMCgRkb25lGAIgASgDEg4KBmZhaWxlZBgDIAEoAxIQCghmaW5pc2hlZBgEIAEoCBI5CghmYWlsdXJlcxgFIAMoCzInLmZsb3RpbGxhLnYxLkRlYWRMZXR0ZXJQcm9ncmVzcy5GYWlsdXJlGicKB0ZhaWx1cmUSDQoFY2F1c2UYASABKAkSDQoFY291bnQYAiABKAMiLwoMU3RhdHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJIqoGCg1TdGF0c1Jlc3BvbnNlEj0KCnBhcnRpdGlvbnMYASADKAsyKS5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlBhcnRpdGlvblN0YXRzGqQECg5QYXJ0aXRpb25TdGF0cxINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSIQoFZXJyb3IYAyABKAsyEi5mbG90aWxsYS52MS5FcnJvchIRCglhdmFpbGFibGUYBCABKAMSEAoIYWNxdWlyZWQYBSABKAMSDwoHZGVsYXllZBgGIAEoAxIPCgdibG9ja2VkGAcgASgDEhEKCWFyY2hpdmluZxgIIAEoAxItCgpvbGRlc3RfYWdlGAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDnBhc3RfcmV0ZW50aW9uGAogASgDEg8KB2Ryb3BwZWQYCyABKAMSFgoOaW5fdHJhbnNhY3Rpb24YDCABKAMSGAoQdHJhbnNhY3Rpb25hbF9pZBgNIAEoCRIRCgl1bnNjYW5uZWQYDiABKAMSMAoMcGF1c2VkX3VudGlsGA8gASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBI0CgZzdGFibGUYECABKAsyJC5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlNpZGVTdGF0cxI0CgZjYW5hcnkYESABKAsyJC5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlNpZGVTdGF0cxIWCg5wZW5kaW5nX2NvbW1pdBgSIAEoAxIgChhwZW5kaW5nX3RyYW5zYWN0aW9uYWxfaWQYEyABKAkasgEKCVNpZGVTdGF0cxIPCgd3b3JrZXJzGAEgASgDEhQKDGFja25vd2xlZGdlZBgCIAEoAxIPCgdyZXRyaWVkGAMgASgDEhAKCHJlamVjdGVkGAQgASgDEhAKCHJlbGVhc2VkGAUgASgDEhUKDWxlYXNlX2V4cGlyZWQYBiABKAMSMgoPcHJvY2Vzc2luZ190aW1lGAcgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uMtsJCgVRdWV1ZRJICgdSZWNlaXZlEhsuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QaHC5mbG90aWxsYS52MS5SZWNlaXZlUmVzcG9uc2UoATABEjsKBFB1bGwSGC5mbG90aWxsYS52MS5QdWxsUmVxdWVzdBoZLmZsb3RpbGxhLnYxLlB1bGxSZXNwb25zZRJBCgZTZXR0bGUSGi5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0GhsuZmxvdGlsbGEudjEuU2V0dGxlUmVzcG9uc2USXAoPTGlzdERlYWRMZXR0ZXJzEiMuZmxvdGlsbGEudjEuTGlzdERlYWRMZXR0ZXJzUmVxdWVzdBokLmZsb3RpbGxhLnYxLkxpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEl0KEVJlcGxheURlYWRMZXR0ZXJzEiUuZmxvdGlsbGEudjEuUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuRGVhZExldHRlclByb2dyZXNzMAESWwoQUHVyZ2VEZWFkTGV0dGVycxIkLmZsb3RpbGxhLnYxLlB1cmdlRGVhZExldHRlcnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuRGVhZExldHRlclByb2dyZXNzMAESPgoFU3RhdHMSGS5mbG90aWxsYS52MS5TdGF0c1JlcXVlc3QaGi5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlEjYKBkdldEpvYhIaLmZsb3RpbGxhLnYxLkdldEpvYlJlcXVlc3QaEC5mbG90aWxsYS52MS5Kb2ISRwoITGlzdEpvYnMSHC5mbG90aWxsYS52MS5MaXN0Sm9ic1JlcXVlc3QaHS5mbG90aWxsYS52MS5MaXN0Sm9ic1Jlc3BvbnNlEk0KClJlc2NoZWR1bGUSHi5mbG90aWxsYS52MS5SZXNjaGVkdWxlUmVxdWVzdBofLmZsb3RpbGxhLnYxLlJlc2NoZWR1bGVSZXNwb25zZRJBCgZDYW5jZWwSGi5mbG90aWxsYS52MS5DYW5jZWxSZXF1ZXN0GhsuZmxvdGlsbGEudjEuQ2FuY2VsUmVzcG9uc2USSwoOQ3JlYXRlU2NoZWR1bGUSIi5mbG90aWxsYS52MS5DcmVhdGVTY2hlZHVsZVJlcXVlc3QaFS5mbG90aWxsYS52MS5TY2hlZHVsZRJWCg1MaXN0U2NoZWR1bGVzEiEuZmxvdGlsbGEudjEuTGlzdFNjaGVkdWxlc1JlcXVlc3QaIi5mbG90aWxsYS52MS5MaXN0U2NoZWR1bGVzUmVzcG9uc2USSQoNUGF1c2VTY2hlZHVsZRIhLmZsb3RpbGxhLnYxLlBhdXNlU2NoZWR1bGVSZXF1ZXN0GhUuZmxvdGlsbGEudjEuU2NoZWR1bGUSUAoLUnVuU2NoZWR1bGUSHy5mbG90aWxsYS52MS5SdW5TY2hlZHVsZVJlcXVlc3QaIC5mbG90aWxsYS52MS5SdW5TY2hlZHVsZVJlc3BvbnNlElkKDkRlbGV0ZVNjaGVkdWxlEiIuZmxvdGlsbGEudjEuRGVsZXRlU2NoZWR1bGVSZXF1ZXN0GiMuZmxvdGlsbGEudjEuRGVsZXRlU2NoZWR1bGVSZXNwb25zZUIpCgtmbG90aWxsYS52MVoMLi9mbG90aWxsYXBiqgILRmxvdGlsbGEuVjFiBnByb3RvMw", [file_flotilla_v1_errors, file_flotilla_v1_log, file_flotilla_v1_records, file_flotilla_v1_schedules, file_google_protobuf_duration, file_google_protobuf_timestamp]);
+  fileDesc("ChdmbG90aWxsYS92MS9xdWV1ZS5wcm90bxILZmxvdGlsbGEudjEi7wMKC1F1ZXVlUG9saWN5EjEKDmxlYXNlX2R1cmF0aW9uGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDm1heF9kZWxpdmVyaWVzGAIgASgFEhUKDW1heF9pbl9mbGlnaHQYAyABKAUSLQoFb3JkZXIYBCABKA4yHi5mbG90aWxsYS52MS5RdWV1ZVBvbGljeS5PcmRlchIxCgdiYWNrb2ZmGAUgASgLMiAuZmxvdGlsbGEudjEuUXVldWVQb2xpY3kuQmFja29mZhIZChFkZWFkX2xldHRlcl90b3BpYxgGIAEoCRIjChZkZWFkX2xldHRlcl9jb3B5X3ZhbHVlGAcgASgISACIAQEagQEKB0JhY2tvZmYSKgoHaW5pdGlhbBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhImCgNtYXgYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKbXVsdGlwbGllchgDIAEoARIOCgZqaXR0ZXIYBCABKAEiPQoFT3JkZXISFQoRT1JERVJfVU5TUEVDSUZJRUQQABIOCgpPUkRFUl9OT05FEAESDQoJT1JERVJfS0VZEAJCGQoXX2RlYWRfbGV0dGVyX2NvcHlfdmFsdWUiQgoEUmF0ZRIPCgdyZWNvcmRzGAEgASgDEikKBnBlcmlvZBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiK6BwoOUmVjZWl2ZVJlcXVlc3QSMAoEb3BlbhgBIAEoCzIgLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXF1ZXN0Lk9wZW5IABIlCgZjcmVkaXQYAiABKAsyEy5mbG90aWxsYS52MS5DcmVkaXRIABIsCgZzZXR0bGUYAyABKAsyGi5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0SAASPwoMY3JlZGl0X2xpbWl0GAQgASgLMicuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QuQ3JlZGl0TGltaXRIABoeCgtDcmVkaXRMaW1pdBIPCgdyZWNvcmRzGAEgASgDGuwDCgRPcGVuEhAKCGdyb3VwX2lkGAEgASgJEhEKCW1lbWJlcl9pZBgCIAEoCRIUCgxtZW1iZXJfZXBvY2gYAyABKAMSLwoKcGFydGl0aW9ucxgEIAMoCzIbLmZsb3RpbGxhLnYxLlRvcGljUGFydGl0aW9uEiMKBmNyZWRpdBgFIAEoCzITLmZsb3RpbGxhLnYxLkNyZWRpdBIjCgZmaWx0ZXIYBiABKAsyEy5mbG90aWxsYS52MS5GaWx0ZXISDAoEaGVsZBgHIAMoDBIWCg5jb25maXJtc19zdGFydBgIIAEoCBIUCgxyZXBvcnRfZ3JvdXAYCSABKAgSFQoNcmVxdWlyZV9ncm91cBgKIAEoCBIwCgVwcm9iZRgLIAEoDjIhLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXF1ZXN0LlByb2JlEg4KBmNhbmFyeRgMIAEoCBITCgtyZXBvcnRfaWRsZRgNIAEoCBJBCg50ZW5hbnRfYnJlYWtlchgOIAEoCzIpLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXF1ZXN0LlRlbmFudEJyZWFrZXISEAoIc2VxdWVuY2UYDyABKAQSFQoNY3JlZGl0X2xpbWl0cxgQIAEoCBIYChByZXBvcnRfY2FuY2VsbGVkGBEgASgIGnkKDVRlbmFudEJyZWFrZXISEAoIZmFpbHVyZXMYASABKAUSKAoFcGF1c2UYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SLAoJcGF1c2VfbWF4GAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIksKBVByb2JlEhUKEVBST0JFX1VOU1BFQ0lGSUVEEAASFAoQUFJPQkVfRlJFU0hfT05MWRABEhUKEVBST0JFX0ZSRVNIX0ZJUlNUEAJCCQoHcmVxdWVzdCLrBgoPUmVjZWl2ZVJlc3BvbnNlEi0KCmRlbGl2ZXJpZXMYASABKAsyFy5mbG90aWxsYS52MS5EZWxpdmVyaWVzSAASLgoHc2V0dGxlZBgCIAEoCzIbLmZsb3RpbGxhLnYxLlNldHRsZVJlc3BvbnNlSAASLAoKbGVhc2VfbG9zdBgDIAEoCzIWLmZsb3RpbGxhLnYxLkxlYXNlTG9zdEgAEjgKBWdyb3VwGAQgASgLMicuZmxvdGlsbGEudjEuUmVjZWl2ZVJlc3BvbnNlLkdyb3VwU3RhdGVIABIOCgRpZGxlGAUgASgISAASMwoFZW1wdHkYBiABKAsyIi5mbG90aWxsYS52MS5SZWNlaXZlUmVzcG9uc2UuRW1wdHlIABI7CgljYW5jZWxsZWQYByABKAsyJi5mbG90aWxsYS52MS5SZWNlaXZlUmVzcG9uc2UuQ2FuY2VsbGVkSAAaBwoFRW1wdHkaIQoJQ2FuY2VsbGVkEhQKDGRlbGl2ZXJ5X2lkcxgBIAMoDBrWAwoKR3JvdXBTdGF0ZRIPCgdjcmVhdGVkGAEgASgIEi8KDWN1c3RvbV9wb2xpY3kYAiABKAsyGC5mbG90aWxsYS52MS5RdWV1ZVBvbGljeRIjCgZmaWx0ZXIYAyABKAsyEy5mbG90aWxsYS52MS5GaWx0ZXISIwoIbWF4X3JhdGUYBCABKAsyES5mbG90aWxsYS52MS5SYXRlEhsKDmNhbmFyeV9wZXJjZW50GAUgASgBSACIAQESDgoGY2FuYXJ5GAYgASgIEhMKC3JlcG9ydF9pZGxlGAcgASgIEhMKC3ByaW9yaXR5X2J5GAggASgJEg8KB2ZhaXJfYnkYCSABKAkSIAoYbWF4X2luX2ZsaWdodF9wZXJfdGVuYW50GAogASgFElIKDnF1ZXVlX3NldHRpbmdzGAsgAygLMjouZmxvdGlsbGEudjEuUmVjZWl2ZVJlc3BvbnNlLkdyb3VwU3RhdGUuUXVldWVTZXR0aW5nc0VudHJ5EhUKDWNyZWRpdF9saW1pdHMYDCABKAgaNAoSUXVldWVTZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEQoPX2NhbmFyeV9wZXJjZW50QgoKCHJlc3BvbnNlIjcKCkRlbGl2ZXJpZXMSKQoKZGVsaXZlcmllcxgBIAMoCzIVLmZsb3RpbGxhLnYxLkRlbGl2ZXJ5Iu8CCghEZWxpdmVyeRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEhMKC2RlbGl2ZXJ5X2lkGAQgASgMEhYKDmRlbGl2ZXJ5X2NvdW50GAUgASgFEhUKDWFjcXVpcmVfY291bnQYBiABKAUSMQoNbGVhc2VfZXhwaXJlcxgHIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMdGltZXN0YW1wX21zGAggASgDEiMKBnJlY29yZBgJIAEoCzITLmZsb3RpbGxhLnYxLlJlY29yZBIWCglzY2hlbWFfaWQYCiABKAVIAIgBARIVCg1jb25maXJtX3N0YXJ0GAsgASgIEhUKCHByaW9yaXR5GAwgASgFSAGIAQESEwoGdGVuYW50GA0gASgGSAKIAQFCDAoKX3NjaGVtYV9pZEILCglfcHJpb3JpdHlCCQoHX3RlbmFudCIhCglMZWFzZUxvc3QSFAoMZGVsaXZlcnlfaWRzGAEgAygMIrMBCgtQdWxsUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRITCgttYXhfcmVjb3JkcxgDIAEoBRITCgttYXhfd2FpdF9tcxgEIAEoBRI2Cg5sZWFzZV9kdXJhdGlvbhgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBmNhbmFyeRgGIAEoCEIRCg9fbGVhc2VfZHVyYXRpb24iWwoMUHVsbFJlc3BvbnNlEikKCmRlbGl2ZXJpZXMYASADKAsyFS5mbG90aWxsYS52MS5EZWxpdmVyeRIOCgZjYW5hcnkYAiABKAgSEAoId2FybmluZ3MYAyADKAkiqQMKDVNldHRsZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSOgoLc2V0dGxlbWVudHMYAiADKAsyJS5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0LlNldHRsZW1lbnQawwEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAwSMwoHb3V0Y29tZRgCIAEoDjIiLmZsb3RpbGxhLnYxLlNldHRsZVJlcXVlc3QuT3V0Y29tZRItCgVkZWxheRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBnJlYXNvbhgEIAEoCRITCgt1bnByb2Nlc3NlZBgFIAEoCBINCgVzdGFjaxgGIAEoCUIICgZfZGVsYXkigwEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEg8KC09VVENPTUVfQUNLEAESEwoPT1VUQ09NRV9SRUxFQVNFEAISEQoNT1VUQ09NRV9SRVRSWRADEhIKDk9VVENPTUVfUkVKRUNUEAQSEgoOT1VUQ09NRV9FWFRFTkQQBSJgCgxTZXR0bGVSZXN1bHQSEwoLZGVsaXZlcnlfaWQYASABKAwSIQoFZXJyb3IYAiABKAsyEi5mbG90aWxsYS52MS5FcnJvchIYChBjYW5jZWxfcmVxdWVzdGVkGAMgASgIIjwKDlNldHRsZVJlc3BvbnNlEioKB3Jlc3VsdHMYASADKAsyGS5mbG90aWxsYS52MS5TZXR0bGVSZXN1bHQirAIKDUNhbmNlbFJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSEAoDa2V5GAMgASgMSACIAQESIwoGZmlsdGVyGAQgASgLMhMuZmxvdGlsbGEudjEuRmlsdGVyEjYKCXBvc2l0aW9ucxgFIAMoCzIjLmZsb3RpbGxhLnYxLkNhbmNlbFJlcXVlc3QuUG9zaXRpb24SFQoNdmFsaWRhdGVfb25seRgGIAEoCBISCgpwYWdlX3Rva2VuGAcgASgJEhIKCm1lc3NhZ2VfaWQYCCABKAkSFQoNcmV2b2tlX2xlYXNlcxgJIAEoCBotCghQb3NpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSDgoGb2Zmc2V0GAIgASgDQgYKBF9rZXkioAEKDkNhbmNlbFJlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoAxIOCgZsZWFzZWQYAiABKAMSFgoOcGVuZGluZ19jb21taXQYAyABKAMSEAoIcmVwbGF5ZWQYBCABKAMSEQoJYXJjaGl2aW5nGAUgASgDEhcKD25leHRfcGFnZV90b2tlbhgGIAEoCRIVCg1jb3ZlcnNfbGVhc2VkGAcgASgIIpgBCgtKb2JTZWxlY3RvchIQCgNrZXkYASABKAxIAIgBARISCgptZXNzYWdlX2lkGAIgASgJEiMKBmZpbHRlchgDIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchI2Cglwb3NpdGlvbnMYBCADKAsyIy5mbG90aWxsYS52MS5DYW5jZWxSZXF1ZXN0LlBvc2l0aW9uQgYKBF9rZXkipAUKA0pvYhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEiUKBXN0YXRlGAQgASgOMhYuZmxvdGlsbGEudjEuSm9iLlN0YXRlEhAKCGF0dGVtcHRzGAUgASgFEhIKCmxhc3RfZXJyb3IYBiABKAkSDgoGd29ya2VyGAcgASgJEicKA2R1ZRgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMQoNbGVhc2VfZXhwaXJlcxgJIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASGAoQY2FuY2VsX3JlcXVlc3RlZBgKIAEoCBIQCgNrZXkYCyABKAxIAIgBARISCgptZXNzYWdlX2lkGAwgASgJEhAKCHRyYWNlX2lkGA0gASgJEiwKCGVucXVldWVkGA4gASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBINCgVzdGFjaxgPIAEoCSKaAgoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIRCg1TVEFURV9XQUlUSU5HEAESEQoNU1RBVEVfREVMQVlFRBACEhEKDVNUQVRFX1JVTk5JTkcQAxISCg5TVEFURV9SRVRSWUlORxAEEg4KClNUQVRFX0RFQUQQBRITCg9TVEFURV9DQU5DRUxMRUQQBhISCg5TVEFURV9GSU5JU0hFRBAHEhEKDVNUQVRFX0VYUElSRUQQCBIRCg1TVEFURV9TS0lQUEVEEAkSEQoNU1RBVEVfU0VUVExFRBAKEhUKEVNUQVRFX1VOQ09NTUlUVEVEEAsSEQoNU1RBVEVfREVMRVRFRBAMEhEKDVNUQVRFX1VOS05PV04QDUIGCgRfa2V5IlUKD1JldHJ5Sm9iUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKAUSDgoGb2Zmc2V0GAQgASgDIkIKEFJldHJ5Sm9iUmVzcG9uc2USLgoOcHJldmlvdXNfc3RhdGUYASABKA4yFi5mbG90aWxsYS52MS5Kb2IuU3RhdGUiTAoRTGlzdFF1ZXVlc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSEQoJcGFnZV9zaXplGAIgASgFEhIKCnBhZ2VfdG9rZW4YAyABKAkiWQoSTGlzdFF1ZXVlc1Jlc3BvbnNlEioKBnF1ZXVlcxgBIAMoCzIaLmZsb3RpbGxhLnYxLlF1ZXVlT3ZlcnZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIpkECg1RdWV1ZU92ZXJ2aWV3EhAKCGdyb3VwX2lkGAEgASgJEg4KBnRvcGljcxgCIAMoCRIvCgVzdGF0ZRgDIAEoDjIgLmZsb3RpbGxhLnYxLlF1ZXVlT3ZlcnZpZXcuU3RhdGUSDQoFZGVwdGgYBCABKAMSDwoHd2FpdGluZxgFIAEoAxIPCgdkZWxheWVkGAYgASgDEg8KB3J1bm5pbmcYByABKAMSEAoIcmV0cnlpbmcYCCABKAMSDAoEZGVhZBgJIAEoAxIPCgd3b3JrZXJzGAogASgDEi0KCm9sZGVzdF9hZ2UYCyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SHAoUY29tcGxldGVkX3Blcl9taW51dGUYDCABKAESGQoRZmFpbGVkX3Blcl9taW51dGUYDSABKAESHAoUY29uc2VjdXRpdmVfZmFpbHVyZXMYDiABKAMSEgoKbGFzdF9lcnJvchgPIAEoCRIwCgxwYXVzZWRfdW50aWwYECABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg8KB3BhcnRpYWwYESABKAgiZQoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIOCgpTVEFURV9JRExFEAESEAoMU1RBVEVfQUNUSVZFEAISEAoMU1RBVEVfUEFVU0VEEAMSEQoNU1RBVEVfRkFJTElORxAEIkwKEkRlbGV0ZVF1ZXVlUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgVmb3JjZRgCIAEoCBIVCg12YWxpZGF0ZV9vbmx5GAMgASgIIqcBChNEZWxldGVRdWV1ZVJlc3BvbnNlEhYKDmRlbGV0ZWRfdG9waWNzGAEgAygJEkUKC2tlcHRfdG9waWNzGAIgAygLMjAuZmxvdGlsbGEudjEuRGVsZXRlUXVldWVSZXNwb25zZS5LZXB0VG9waWNzRW50cnkaMQoPS2VwdFRvcGljc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiUwoNR2V0Sm9iUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKAUSDgoGb2Zmc2V0GAQgASgDIq0BCg9MaXN0Sm9ic1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSKgoIc2VsZWN0b3IYAyABKAsyGC5mbG90aWxsYS52MS5Kb2JTZWxlY3RvchImCgZzdGF0ZXMYBCADKA4yFi5mbG90aWxsYS52MS5Kb2IuU3RhdGUSEQoJcGFnZV9zaXplGAUgASgFEhIKCnBhZ2VfdG9rZW4YBiABKAkiSwoQTGlzdEpvYnNSZXNwb25zZRIeCgRqb2JzGAEgAygLMhAuZmxvdGlsbGEudjEuSm9iEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSL1AQoRUmVzY2hlZHVsZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSKgoIc2VsZWN0b3IYAyABKAsyGC5mbG90aWxsYS52MS5Kb2JTZWxlY3RvchInCgNkdWUYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEigKBWRlbGF5GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhUKDXZhbGlkYXRlX29ubHkYBiABKAgSEgoKcGFnZV90b2tlbhgHIAEoCRIVCg1yZXZva2VfbGVhc2VzGAggASgIIlIKElJlc2NoZWR1bGVSZXNwb25zZRITCgtyZXNjaGVkdWxlZBgBIAEoAxIOCgZsZWFzZWQYAiABKAMSFwoPbmV4dF9wYWdlX3Rva2VuGAMgASgJItkFCgpEZWFkTGV0dGVyEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSEAoIZ3JvdXBfaWQYBCABKAkSLAoFY2F1c2UYBSABKA4yHS5mbG90aWxsYS52MS5EZWFkTGV0dGVyLkNhdXNlEg4KBnJlYXNvbhgGIAEoCRIWCg5kZWxpdmVyeV9jb3VudBgHIAEoBRIyCg5maXJzdF9kZWxpdmVyeRgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMQoNZGVhZF9sZXR0ZXJlZBgJIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEAoIdHJhY2VfaWQYCiABKAkSIwoGcmVjb3JkGAsgASgLMhMuZmxvdGlsbGEudjEuUmVjb3JkEi4KCXN0b3JlZF9pbhgMIAEoCzIbLmZsb3RpbGxhLnYxLlRvcGljUGFydGl0aW9uEhUKDXN0b3JlZF9vZmZzZXQYDSABKAMSGQoMdGltZXN0YW1wX21zGA4gASgDSACIAQESGgoNZGVsaXZlcl9hdF9tcxgPIAEoA0gBiAEBEhkKDGV4cGlyZV9hdF9tcxgQIAEoA0gCiAEBEhYKDmNvcnJlbGF0aW9uX2lkGBEgASgJEhYKCXNjaGVtYV9pZBgSIAEoBUgDiAEBEg0KBXN0YWNrGBMgASgJInkKBUNhdXNlEhUKEUNBVVNFX1VOU1BFQ0lGSUVEEAASGAoUQ0FVU0VfTUFYX0RFTElWRVJJRVMQARISCg5DQVVTRV9SRUpFQ1RFRBACEhEKDUNBVVNFX0VYUElSRUQQAxIYChRDQVVTRV9JTlZBTElEX1JFQ09SRBAEQg8KDV90aW1lc3RhbXBfbXNCEAoOX2RlbGl2ZXJfYXRfbXNCDwoNX2V4cGlyZV9hdF9tc0IMCgpfc2NoZW1hX2lkInAKFkxpc3REZWFkTGV0dGVyc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkSDgoGZmlsdGVyGAUgASgJInYKF0xpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEi0KDGRlYWRfbGV0dGVycxgBIAMoCzIXLmZsb3RpbGxhLnYxLkRlYWRMZXR0ZXISFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhMKC3RvdGFsX2NvdW50GAMgASgDIrcCChhSZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSDgoGZmlsdGVyGAMgASgJEhYKDnN0b3JlZF9vZmZzZXRzGAQgAygDEjgKBG1vZGUYBSABKA4yKi5mbG90aWxsYS52MS5SZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QuTW9kZRIaChJyZWNvcmRzX3Blcl9zZWNvbmQYBiABKAUSFQoNdmFsaWRhdGVfb25seRgHIAEoCBIfCgRyYXRlGAggASgLMhEuZmxvdGlsbGEudjEuUmF0ZSJECgRNb2RlEhQKEE1PREVfVU5TUEVDSUZJRUQQABISCg5NT0RFX1JFREVMSVZFUhABEhIKDk1PREVfUkVQVUJMSVNIEAIieQoXUHVyZ2VEZWFkTGV0dGVyc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSDgoGZmlsdGVyGAMgASgJEhYKDnN0b3JlZF9vZmZzZXRzGAQgAygDEhUKDXZhbGlkYXRlX29ubHkYBSABKAgiuQEKEkRlYWRMZXR0ZXJQcm9ncmVzcxIPCgdtYXRjaGVkGAEgASgDEgwKBGRvbmUYAiABKAMSDgoGZmFpbGVkGAMgASgDEhAKCGZpbmlzaGVkGAQgASgIEjkKCGZhaWx1cmVzGAUgAygLMicuZmxvdGlsbGEudjEuRGVhZExldHRlclByb2dyZXNzLkZhaWx1cmUaJwoHRmFpbHVyZRINCgVjYXVzZRgBIAEoCRINCgVjb3VudBgCIAEoAyIvCgxTdGF0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkiqgYKDVN0YXRzUmVzcG9uc2USPQoKcGFydGl0aW9ucxgBIAMoCzIpLmZsb3RpbGxhLnYxLlN0YXRzUmVzcG9uc2UuUGFydGl0aW9uU3RhdHMapAQKDlBhcnRpdGlvblN0YXRzEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIhCgVlcnJvchgDIAEoCzISLmZsb3RpbGxhLnYxLkVycm9yEhEKCWF2YWlsYWJsZRgEIAEoAxIQCghhY3F1aXJlZBgFIAEoAxIPCgdkZWxheWVkGAYgASgDEg8KB2Jsb2NrZWQYByABKAMSEQoJYXJjaGl2aW5nGAggASgDEi0KCm9sZGVzdF9hZ2UYCSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFgoOcGFzdF9yZXRlbnRpb24YCiABKAMSDwoHZHJvcHBlZBgLIAEoAxIWCg5pbl90cmFuc2FjdGlvbhgMIAEoAxIYChB0cmFuc2FjdGlvbmFsX2lkGA0gASgJEhEKCXVuc2Nhbm5lZBgOIAEoAxIwCgxwYXVzZWRfdW50aWwYDyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjQKBnN0YWJsZRgQIAEoCzIkLmZsb3RpbGxhLnYxLlN0YXRzUmVzcG9uc2UuU2lkZVN0YXRzEjQKBmNhbmFyeRgRIAEoCzIkLmZsb3RpbGxhLnYxLlN0YXRzUmVzcG9uc2UuU2lkZVN0YXRzEhYKDnBlbmRpbmdfY29tbWl0GBIgASgDEiAKGHBlbmRpbmdfdHJhbnNhY3Rpb25hbF9pZBgTIAEoCRqyAQoJU2lkZVN0YXRzEg8KB3dvcmtlcnMYASABKAMSFAoMYWNrbm93bGVkZ2VkGAIgASgDEg8KB3JldHJpZWQYAyABKAMSEAoIcmVqZWN0ZWQYBCABKAMSEAoIcmVsZWFzZWQYBSABKAMSFQoNbGVhc2VfZXhwaXJlZBgGIAEoAxIyCg9wcm9jZXNzaW5nX3RpbWUYByABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24yxQsKBVF1ZXVlEkgKB1JlY2VpdmUSGy5mbG90aWxsYS52MS5SZWNlaXZlUmVxdWVzdBocLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXNwb25zZSgBMAESOwoEUHVsbBIYLmZsb3RpbGxhLnYxLlB1bGxSZXF1ZXN0GhkuZmxvdGlsbGEudjEuUHVsbFJlc3BvbnNlEkEKBlNldHRsZRIaLmZsb3RpbGxhLnYxLlNldHRsZVJlcXVlc3QaGy5mbG90aWxsYS52MS5TZXR0bGVSZXNwb25zZRJcCg9MaXN0RGVhZExldHRlcnMSIy5mbG90aWxsYS52MS5MaXN0RGVhZExldHRlcnNSZXF1ZXN0GiQuZmxvdGlsbGEudjEuTGlzdERlYWRMZXR0ZXJzUmVzcG9uc2USXQoRUmVwbGF5RGVhZExldHRlcnMSJS5mbG90aWxsYS52MS5SZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QaHy5mbG90aWxsYS52MS5EZWFkTGV0dGVyUHJvZ3Jlc3MwARJbChBQdXJnZURlYWRMZXR0ZXJzEiQuZmxvdGlsbGEudjEuUHVyZ2VEZWFkTGV0dGVyc1JlcXVlc3QaHy5mbG90aWxsYS52MS5EZWFkTGV0dGVyUHJvZ3Jlc3MwARI+CgVTdGF0cxIZLmZsb3RpbGxhLnYxLlN0YXRzUmVxdWVzdBoaLmZsb3RpbGxhLnYxLlN0YXRzUmVzcG9uc2USNgoGR2V0Sm9iEhouZmxvdGlsbGEudjEuR2V0Sm9iUmVxdWVzdBoQLmZsb3RpbGxhLnYxLkpvYhJHCghMaXN0Sm9icxIcLmZsb3RpbGxhLnYxLkxpc3RKb2JzUmVxdWVzdBodLmZsb3RpbGxhLnYxLkxpc3RKb2JzUmVzcG9uc2USTQoKUmVzY2hlZHVsZRIeLmZsb3RpbGxhLnYxLlJlc2NoZWR1bGVSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuUmVzY2hlZHVsZVJlc3BvbnNlEkcKCFJldHJ5Sm9iEhwuZmxvdGlsbGEudjEuUmV0cnlKb2JSZXF1ZXN0Gh0uZmxvdGlsbGEudjEuUmV0cnlKb2JSZXNwb25zZRJNCgpMaXN0UXVldWVzEh4uZmxvdGlsbGEudjEuTGlzdFF1ZXVlc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0UXVldWVzUmVzcG9uc2USUAoLRGVsZXRlUXVldWUSHy5mbG90aWxsYS52MS5EZWxldGVRdWV1ZVJlcXVlc3QaIC5mbG90aWxsYS52MS5EZWxldGVRdWV1ZVJlc3BvbnNlEkEKBkNhbmNlbBIaLmZsb3RpbGxhLnYxLkNhbmNlbFJlcXVlc3QaGy5mbG90aWxsYS52MS5DYW5jZWxSZXNwb25zZRJLCg5DcmVhdGVTY2hlZHVsZRIiLmZsb3RpbGxhLnYxLkNyZWF0ZVNjaGVkdWxlUmVxdWVzdBoVLmZsb3RpbGxhLnYxLlNjaGVkdWxlElYKDUxpc3RTY2hlZHVsZXMSIS5mbG90aWxsYS52MS5MaXN0U2NoZWR1bGVzUmVxdWVzdBoiLmZsb3RpbGxhLnYxLkxpc3RTY2hlZHVsZXNSZXNwb25zZRJJCg1QYXVzZVNjaGVkdWxlEiEuZmxvdGlsbGEudjEuUGF1c2VTY2hlZHVsZVJlcXVlc3QaFS5mbG90aWxsYS52MS5TY2hlZHVsZRJQCgtSdW5TY2hlZHVsZRIfLmZsb3RpbGxhLnYxLlJ1blNjaGVkdWxlUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJ1blNjaGVkdWxlUmVzcG9uc2USWQoORGVsZXRlU2NoZWR1bGUSIi5mbG90aWxsYS52MS5EZWxldGVTY2hlZHVsZVJlcXVlc3QaIy5mbG90aWxsYS52MS5EZWxldGVTY2hlZHVsZVJlc3BvbnNlQikKC2Zsb3RpbGxhLnYxWgwuL2Zsb3RpbGxhcGKqAgtGbG90aWxsYS5WMWIGcHJvdG8z", [file_flotilla_v1_errors, file_flotilla_v1_log, file_flotilla_v1_records, file_flotilla_v1_schedules, file_google_protobuf_duration, file_google_protobuf_timestamp]);
 
 /**
  * The lease, retry, ordering and dead-letter settings of a queue group.
@@ -922,6 +922,14 @@ export type SettleRequest_Settlement = Message<"flotilla.v1.SettleRequest.Settle
    * @generated from field: bool unprocessed = 5;
    */
   unprocessed: boolean;
+
+  /**
+   * Where the failure occurred, such as stack frames, innermost first, or the last lines of stderr.
+   * It gets the space that `reason` leaves. Ignored below feature level 17.
+   *
+   * @generated from field: string stack = 6;
+   */
+  stack: string;
 };
 
 /**
@@ -1323,6 +1331,13 @@ export type Job = Message<"flotilla.v1.Job"> & {
    * @generated from field: google.protobuf.Timestamp enqueued = 14;
    */
   enqueued?: Timestamp | undefined;
+
+  /**
+   * The start of Settlement.stack of the last failed attempt. It shares the bytes of `last_error`.
+   *
+   * @generated from field: string stack = 15;
+   */
+  stack: string;
 };
 
 /**
@@ -1439,6 +1454,328 @@ export const Job_StateSchema: GenEnum<Job_State> = /*@__PURE__*/
   enumDesc(file_flotilla_v1_queue, 15, 0);
 
 /**
+ * @generated from message flotilla.v1.RetryJobRequest
+ */
+export type RetryJobRequest = Message<"flotilla.v1.RetryJobRequest"> & {
+  /**
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * @generated from field: int32 partition = 3;
+   */
+  partition: number;
+
+  /**
+   * @generated from field: int64 offset = 4;
+   */
+  offset: bigint;
+};
+
+/**
+ * Describes the message flotilla.v1.RetryJobRequest.
+ * Use `create(RetryJobRequestSchema)` to create a new message.
+ */
+export const RetryJobRequestSchema: GenMessage<RetryJobRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 16);
+
+/**
+ * @generated from message flotilla.v1.RetryJobResponse
+ */
+export type RetryJobResponse = Message<"flotilla.v1.RetryJobResponse"> & {
+  /**
+   * The state that the job had. A waiting job is left unchanged.
+   *
+   * @generated from field: flotilla.v1.Job.State previous_state = 1;
+   */
+  previousState: Job_State;
+};
+
+/**
+ * Describes the message flotilla.v1.RetryJobResponse.
+ * Use `create(RetryJobResponseSchema)` to create a new message.
+ */
+export const RetryJobResponseSchema: GenMessage<RetryJobResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 17);
+
+/**
+ * @generated from message flotilla.v1.ListQueuesRequest
+ */
+export type ListQueuesRequest = Message<"flotilla.v1.ListQueuesRequest"> & {
+  /**
+   * If set, only this group is listed.
+   *
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * Defaults to 1,000, which is also the maximum.
+   *
+   * @generated from field: int32 page_size = 2;
+   */
+  pageSize: number;
+
+  /**
+   * @generated from field: string page_token = 3;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.ListQueuesRequest.
+ * Use `create(ListQueuesRequestSchema)` to create a new message.
+ */
+export const ListQueuesRequestSchema: GenMessage<ListQueuesRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 18);
+
+/**
+ * @generated from message flotilla.v1.ListQueuesResponse
+ */
+export type ListQueuesResponse = Message<"flotilla.v1.ListQueuesResponse"> & {
+  /**
+   * Ordered by name.
+   *
+   * @generated from field: repeated flotilla.v1.QueueOverview queues = 1;
+   */
+  queues: QueueOverview[];
+
+  /**
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.ListQueuesResponse.
+ * Use `create(ListQueuesResponseSchema)` to create a new message.
+ */
+export const ListQueuesResponseSchema: GenMessage<ListQueuesResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 19);
+
+/**
+ * A queue group, in the topics that the caller may describe. The leaders keep the results of attempts
+ * in memory for an hour, so a restart removes those of a node.
+ *
+ * @generated from message flotilla.v1.QueueOverview
+ */
+export type QueueOverview = Message<"flotilla.v1.QueueOverview"> & {
+  /**
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * @generated from field: repeated string topics = 2;
+   */
+  topics: string[];
+
+  /**
+   * @generated from field: flotilla.v1.QueueOverview.State state = 3;
+   */
+  state: QueueOverview_State;
+
+  /**
+   * All unsettled jobs. Besides the next four counts, it includes the jobs that wait for a
+   * transaction or for their dead letter.
+   *
+   * @generated from field: int64 depth = 4;
+   */
+  depth: bigint;
+
+  /**
+   * The number of jobs in each Job.State.
+   *
+   * @generated from field: int64 waiting = 5;
+   */
+  waiting: bigint;
+
+  /**
+   * @generated from field: int64 delayed = 6;
+   */
+  delayed: bigint;
+
+  /**
+   * @generated from field: int64 running = 7;
+   */
+  running: bigint;
+
+  /**
+   * @generated from field: int64 retrying = 8;
+   */
+  retrying: bigint;
+
+  /**
+   * The dead letters that were not replayed or purged. An upper bound if their topic is shared.
+   *
+   * @generated from field: int64 dead = 9;
+   */
+  dead: bigint;
+
+  /**
+   * The workers with a stream.
+   *
+   * @generated from field: int64 workers = 10;
+   */
+  workers: bigint;
+
+  /**
+   * The longest time for which an unsettled job has been due.
+   *
+   * @generated from field: google.protobuf.Duration oldest_age = 11;
+   */
+  oldestAge?: Duration | undefined;
+
+  /**
+   * Acknowledged and failed attempts, over the last 60 to 90 seconds.
+   *
+   * @generated from field: double completed_per_minute = 12;
+   */
+  completedPerMinute: number;
+
+  /**
+   * @generated from field: double failed_per_minute = 13;
+   */
+  failedPerMinute: number;
+
+  /**
+   * The attempts that have failed since the last acknowledgement.
+   *
+   * @generated from field: int64 consecutive_failures = 14;
+   */
+  consecutiveFailures: bigint;
+
+  /**
+   * The first line of the latest failure's reason. Empty without `read` on its topic.
+   *
+   * @generated from field: string last_error = 15;
+   */
+  lastError: string;
+
+  /**
+   * Set while the group is paused. A time in the year 9999 means until it is resumed.
+   *
+   * @generated from field: google.protobuf.Timestamp paused_until = 16;
+   */
+  pausedUntil?: Timestamp | undefined;
+
+  /**
+   * True if a leader did not report, so that the counts are lower bounds.
+   *
+   * @generated from field: bool partial = 17;
+   */
+  partial: boolean;
+};
+
+/**
+ * Describes the message flotilla.v1.QueueOverview.
+ * Use `create(QueueOverviewSchema)` to create a new message.
+ */
+export const QueueOverviewSchema: GenMessage<QueueOverview> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 20);
+
+/**
+ * @generated from enum flotilla.v1.QueueOverview.State
+ */
+export enum QueueOverview_State {
+  /**
+   * @generated from enum value: STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * It has no workers.
+   *
+   * @generated from enum value: STATE_IDLE = 1;
+   */
+  IDLE = 1,
+
+  /**
+   * @generated from enum value: STATE_ACTIVE = 2;
+   */
+  ACTIVE = 2,
+
+  /**
+   * @generated from enum value: STATE_PAUSED = 3;
+   */
+  PAUSED = 3,
+
+  /**
+   * Its last three attempts have failed, or all attempts of the last hour.
+   *
+   * @generated from enum value: STATE_FAILING = 4;
+   */
+  FAILING = 4,
+}
+
+/**
+ * Describes the enum flotilla.v1.QueueOverview.State.
+ */
+export const QueueOverview_StateSchema: GenEnum<QueueOverview_State> = /*@__PURE__*/
+  enumDesc(file_flotilla_v1_queue, 20, 0);
+
+/**
+ * @generated from message flotilla.v1.DeleteQueueRequest
+ */
+export type DeleteQueueRequest = Message<"flotilla.v1.DeleteQueueRequest"> & {
+  /**
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * If true, the call succeeds although the group has workers or running jobs.
+   *
+   * @generated from field: bool force = 2;
+   */
+  force: boolean;
+
+  /**
+   * If true, nothing is deleted, and the response describes what would be.
+   *
+   * @generated from field: bool validate_only = 3;
+   */
+  validateOnly: boolean;
+};
+
+/**
+ * Describes the message flotilla.v1.DeleteQueueRequest.
+ * Use `create(DeleteQueueRequestSchema)` to create a new message.
+ */
+export const DeleteQueueRequestSchema: GenMessage<DeleteQueueRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 21);
+
+/**
+ * @generated from message flotilla.v1.DeleteQueueResponse
+ */
+export type DeleteQueueResponse = Message<"flotilla.v1.DeleteQueueResponse"> & {
+  /**
+   * @generated from field: repeated string deleted_topics = 1;
+   */
+  deletedTopics: string[];
+
+  /**
+   * The group's topics and dead-letter topics that remain, each with the reason.
+   *
+   * @generated from field: map<string, string> kept_topics = 2;
+   */
+  keptTopics: { [key: string]: string };
+};
+
+/**
+ * Describes the message flotilla.v1.DeleteQueueResponse.
+ * Use `create(DeleteQueueResponseSchema)` to create a new message.
+ */
+export const DeleteQueueResponseSchema: GenMessage<DeleteQueueResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 22);
+
+/**
  * @generated from message flotilla.v1.GetJobRequest
  */
 export type GetJobRequest = Message<"flotilla.v1.GetJobRequest"> & {
@@ -1468,7 +1805,7 @@ export type GetJobRequest = Message<"flotilla.v1.GetJobRequest"> & {
  * Use `create(GetJobRequestSchema)` to create a new message.
  */
 export const GetJobRequestSchema: GenMessage<GetJobRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 16);
+  messageDesc(file_flotilla_v1_queue, 23);
 
 /**
  * @generated from message flotilla.v1.ListJobsRequest
@@ -1516,7 +1853,7 @@ export type ListJobsRequest = Message<"flotilla.v1.ListJobsRequest"> & {
  * Use `create(ListJobsRequestSchema)` to create a new message.
  */
 export const ListJobsRequestSchema: GenMessage<ListJobsRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 17);
+  messageDesc(file_flotilla_v1_queue, 24);
 
 /**
  * @generated from message flotilla.v1.ListJobsResponse
@@ -1542,7 +1879,7 @@ export type ListJobsResponse = Message<"flotilla.v1.ListJobsResponse"> & {
  * Use `create(ListJobsResponseSchema)` to create a new message.
  */
 export const ListJobsResponseSchema: GenMessage<ListJobsResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 18);
+  messageDesc(file_flotilla_v1_queue, 25);
 
 /**
  * @generated from message flotilla.v1.RescheduleRequest
@@ -1604,7 +1941,7 @@ export type RescheduleRequest = Message<"flotilla.v1.RescheduleRequest"> & {
  * Use `create(RescheduleRequestSchema)` to create a new message.
  */
 export const RescheduleRequestSchema: GenMessage<RescheduleRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 19);
+  messageDesc(file_flotilla_v1_queue, 26);
 
 /**
  * The unsettled jobs that this call has matched.
@@ -1637,7 +1974,7 @@ export type RescheduleResponse = Message<"flotilla.v1.RescheduleResponse"> & {
  * Use `create(RescheduleResponseSchema)` to create a new message.
  */
 export const RescheduleResponseSchema: GenMessage<RescheduleResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 20);
+  messageDesc(file_flotilla_v1_queue, 27);
 
 /**
  * @generated from message flotilla.v1.DeadLetter
@@ -1743,6 +2080,13 @@ export type DeadLetter = Message<"flotilla.v1.DeadLetter"> & {
    * @generated from field: optional int32 schema_id = 18;
    */
   schemaId?: number | undefined;
+
+  /**
+   * Settlement.stack of the last attempt. With `reason`, it has at most 1,024 bytes.
+   *
+   * @generated from field: string stack = 19;
+   */
+  stack: string;
 };
 
 /**
@@ -1750,7 +2094,7 @@ export type DeadLetter = Message<"flotilla.v1.DeadLetter"> & {
  * Use `create(DeadLetterSchema)` to create a new message.
  */
 export const DeadLetterSchema: GenMessage<DeadLetter> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 21);
+  messageDesc(file_flotilla_v1_queue, 28);
 
 /**
  * @generated from enum flotilla.v1.DeadLetter.Cause
@@ -1786,7 +2130,7 @@ export enum DeadLetter_Cause {
  * Describes the enum flotilla.v1.DeadLetter.Cause.
  */
 export const DeadLetter_CauseSchema: GenEnum<DeadLetter_Cause> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_queue, 21, 0);
+  enumDesc(file_flotilla_v1_queue, 28, 0);
 
 /**
  * @generated from message flotilla.v1.ListDeadLettersRequest
@@ -1813,7 +2157,8 @@ export type ListDeadLettersRequest = Message<"flotilla.v1.ListDeadLettersRequest
   pageToken: string;
 
   /**
-   * Optional filter, such as `cause=REJECTED reason~timeout age<1h correlation_id=trip-7`.
+   * Optional filter, such as `cause=REJECTED reason~timeout age<1h correlation_id=trip-7`. From
+   * release 0.4, `job=0@3` selects a partition and offset.
    *
    * @generated from field: string filter = 5;
    */
@@ -1825,7 +2170,7 @@ export type ListDeadLettersRequest = Message<"flotilla.v1.ListDeadLettersRequest
  * Use `create(ListDeadLettersRequestSchema)` to create a new message.
  */
 export const ListDeadLettersRequestSchema: GenMessage<ListDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 22);
+  messageDesc(file_flotilla_v1_queue, 29);
 
 /**
  * @generated from message flotilla.v1.ListDeadLettersResponse
@@ -1852,7 +2197,7 @@ export type ListDeadLettersResponse = Message<"flotilla.v1.ListDeadLettersRespon
  * Use `create(ListDeadLettersResponseSchema)` to create a new message.
  */
 export const ListDeadLettersResponseSchema: GenMessage<ListDeadLettersResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 23);
+  messageDesc(file_flotilla_v1_queue, 30);
 
 /**
  * @generated from message flotilla.v1.ReplayDeadLettersRequest
@@ -1909,7 +2254,7 @@ export type ReplayDeadLettersRequest = Message<"flotilla.v1.ReplayDeadLettersReq
  * Use `create(ReplayDeadLettersRequestSchema)` to create a new message.
  */
 export const ReplayDeadLettersRequestSchema: GenMessage<ReplayDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 24);
+  messageDesc(file_flotilla_v1_queue, 31);
 
 /**
  * @generated from enum flotilla.v1.ReplayDeadLettersRequest.Mode
@@ -1941,7 +2286,7 @@ export enum ReplayDeadLettersRequest_Mode {
  * Describes the enum flotilla.v1.ReplayDeadLettersRequest.Mode.
  */
 export const ReplayDeadLettersRequest_ModeSchema: GenEnum<ReplayDeadLettersRequest_Mode> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_queue, 24, 0);
+  enumDesc(file_flotilla_v1_queue, 31, 0);
 
 /**
  * @generated from message flotilla.v1.PurgeDeadLettersRequest
@@ -1978,7 +2323,7 @@ export type PurgeDeadLettersRequest = Message<"flotilla.v1.PurgeDeadLettersReque
  * Use `create(PurgeDeadLettersRequestSchema)` to create a new message.
  */
 export const PurgeDeadLettersRequestSchema: GenMessage<PurgeDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 25);
+  messageDesc(file_flotilla_v1_queue, 32);
 
 /**
  * @generated from message flotilla.v1.DeadLetterProgress
@@ -2017,7 +2362,7 @@ export type DeadLetterProgress = Message<"flotilla.v1.DeadLetterProgress"> & {
  * Use `create(DeadLetterProgressSchema)` to create a new message.
  */
 export const DeadLetterProgressSchema: GenMessage<DeadLetterProgress> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 26);
+  messageDesc(file_flotilla_v1_queue, 33);
 
 /**
  * @generated from message flotilla.v1.DeadLetterProgress.Failure
@@ -2041,7 +2386,7 @@ export type DeadLetterProgress_Failure = Message<"flotilla.v1.DeadLetterProgress
  * Use `create(DeadLetterProgress_FailureSchema)` to create a new message.
  */
 export const DeadLetterProgress_FailureSchema: GenMessage<DeadLetterProgress_Failure> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 26, 0);
+  messageDesc(file_flotilla_v1_queue, 33, 0);
 
 /**
  * @generated from message flotilla.v1.StatsRequest
@@ -2065,7 +2410,7 @@ export type StatsRequest = Message<"flotilla.v1.StatsRequest"> & {
  * Use `create(StatsRequestSchema)` to create a new message.
  */
 export const StatsRequestSchema: GenMessage<StatsRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 27);
+  messageDesc(file_flotilla_v1_queue, 34);
 
 /**
  * @generated from message flotilla.v1.StatsResponse
@@ -2085,7 +2430,7 @@ export type StatsResponse = Message<"flotilla.v1.StatsResponse"> & {
  * Use `create(StatsResponseSchema)` to create a new message.
  */
 export const StatsResponseSchema: GenMessage<StatsResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 28);
+  messageDesc(file_flotilla_v1_queue, 35);
 
 /**
  * @generated from message flotilla.v1.StatsResponse.PartitionStats
@@ -2227,7 +2572,7 @@ export type StatsResponse_PartitionStats = Message<"flotilla.v1.StatsResponse.Pa
  * Use `create(StatsResponse_PartitionStatsSchema)` to create a new message.
  */
 export const StatsResponse_PartitionStatsSchema: GenMessage<StatsResponse_PartitionStats> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 28, 0);
+  messageDesc(file_flotilla_v1_queue, 35, 0);
 
 /**
  * The results of the stable or the canary workers. The counts restart when the canary share is
@@ -2281,7 +2626,7 @@ export type StatsResponse_SideStats = Message<"flotilla.v1.StatsResponse.SideSta
  * Use `create(StatsResponse_SideStatsSchema)` to create a new message.
  */
 export const StatsResponse_SideStatsSchema: GenMessage<StatsResponse_SideStats> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 28, 1);
+  messageDesc(file_flotilla_v1_queue, 35, 1);
 
 /**
  * @generated from service flotilla.v1.Queue
@@ -2405,6 +2750,41 @@ export const Queue: GenService<{
     methodKind: "unary";
     input: typeof RescheduleRequestSchema;
     output: typeof RescheduleResponseSchema;
+  },
+  /**
+   * Runs a dead, retrying or delayed job now, only in this group. A dead job starts again at its
+   * first attempt. Fails with INVALID_ARGUMENT for a job that is running or was settled otherwise,
+   * so do not retry it after an unknown outcome. Requires feature level 17.
+   *
+   * @generated from rpc flotilla.v1.Queue.RetryJob
+   */
+  retryJob: {
+    methodKind: "unary";
+    input: typeof RetryJobRequestSchema;
+    output: typeof RetryJobResponseSchema;
+  },
+  /**
+   * Lists queue groups with their depth, rates and last error. It confirms no leadership, so the
+   * counts may be slightly stale. Requires feature level 16.
+   *
+   * @generated from rpc flotilla.v1.Queue.ListQueues
+   */
+  listQueues: {
+    methodKind: "unary";
+    input: typeof ListQueuesRequestSchema;
+    output: typeof ListQueuesResponseSchema;
+  },
+  /**
+   * Deletes a queue group. Also deletes the topic of the same name and its default dead-letter
+   * topic, unless another group uses them. It is not idempotent, so do not retry it after an unknown
+   * outcome. Requires feature level 16.
+   *
+   * @generated from rpc flotilla.v1.Queue.DeleteQueue
+   */
+  deleteQueue: {
+    methodKind: "unary";
+    input: typeof DeleteQueueRequestSchema;
+    output: typeof DeleteQueueResponseSchema;
   },
   /**
    * Prevents all future deliveries of records, without a dead letter. Repeat the call with each
