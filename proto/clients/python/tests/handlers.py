@@ -6,6 +6,8 @@ import os
 import sys
 import time
 
+import grpc
+
 import flotilla_client as fc
 
 
@@ -45,3 +47,32 @@ def act(job: fc.Job) -> None:
 
 async def act_async(job: fc.Job) -> None:
     act(job)
+
+
+def read_user(job: fc.Job) -> None:
+    job.json()["user"]
+
+
+def fail(job: fc.Job) -> None:
+    match job.key:
+        case b"cause":
+            try:
+                read_user(job)
+            except KeyError as error:
+                raise fc.Reject("no user") from error
+        case b"group":
+            try:
+                read_user(job)
+            except KeyError as error:
+                raise ExceptionGroup("all", [error]) from None
+        case b"recursion":
+            fail(job)
+        case b"dependency":
+            grpc.ssl_server_credentials([])
+        case b"long":
+            raise fc.Retry("é" * 5000)
+    read_user(job)
+
+
+async def fail_async(job: fc.Job) -> None:
+    fail(job)

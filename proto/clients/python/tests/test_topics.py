@@ -1,4 +1,4 @@
-"""Creating a topic that already exists."""
+"""The effective settings of a topic, and creating one that already exists."""
 
 from typing import Any
 
@@ -12,7 +12,8 @@ import flotilla_client as fc
     ("options", "differences"),
     [
         ({}, None),
-        ({"partitions": 1, "retention": None, "dedup_window": None, "cleanup": "delete", "max_batch_bytes": 2048}, None),
+        ({"retention": None}, "retention is 604800.0 instead of None"),
+        ({"partitions": 1, "retention": 604_800, "dedup_window": None, "cleanup": "delete", "max_batch_bytes": 2048}, None),
         (
             {"partitions": 3, "max_batch_bytes": 2048, "dedup_window": 3600},
             "partitions is 1 instead of 3, dedup_window is None instead of 3600.0",
@@ -28,3 +29,26 @@ def test_the_differing_settings_are_logged(
     assert client.create_topic("t", exist_ok=True, **options).partitions == 1
     expected = [f"topic t already exists and was not changed: {differences}; use update_topic"] if differences else []
     assert caplog.messages == expected
+
+
+@pytest.mark.parametrize(
+    ("wire", "retention", "max_batch_bytes"),
+    [
+        ({"config": {}, "effective_config": {"retention": {"seconds": 60}, "max_batch_bytes": 4096}}, 60, 4096),
+        ({"effective_config": {"retention": {"seconds": -1}, "max_batch_bytes": 4096}}, None, 4096),
+        ({"effective_config": {"retention": {"seconds": 60}, "cleanup": "CLEANUP_COMPACT"}}, None, 1 << 20),
+        # Older nodes.
+        ({}, 604_800, 1 << 20),
+        ({"config": {"retention": {"seconds": -1}}}, None, 1 << 20),
+        ({"config": {"cleanup": "CLEANUP_COMPACT"}}, None, 1 << 20),
+        ({"config": {"cleanup": "CLEANUP_COMPACT_DELETE", "max_batch_bytes": 2048}}, 604_800, 2048),
+    ],
+)
+def test_an_unset_setting_has_its_default(
+    node: FakeNode, client: fc.Client, wire: Any, retention: int | None, max_batch_bytes: int
+) -> None:
+    node.describe_topics()
+    for method, call in (("CreateTopic", client.create_topic), ("GetTopic", client.describe_topic)):
+        node.script[method].append(wire)
+        topic = call("t")
+        assert (topic.retention, topic.max_batch_bytes) == (retention, max_batch_bytes)

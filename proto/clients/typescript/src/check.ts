@@ -103,3 +103,10 @@ export function topics(given: string | readonly string[]): string[] {
   else name("topic", given);
   return [...new Set([given].flat())];
 }
+
+/** A queue group has the name of its topic by default. */
+export function queueGroup(given: string | undefined, [first, ...others]: string[]): string {
+  if (given !== undefined) return given;
+  if (first !== undefined && others.length === 0) return first;
+  throw invalid(`invalid group undefined: pass a name, because there are ${others.length + 1} topics`);
+}

@@ -4,6 +4,7 @@ import * as backlog from "./admin/backlog.js";
 import * as deadLetters from "./admin/dead-letters.js";
 import * as jobs from "./admin/jobs.js";
 import * as queueGroups from "./admin/queue-groups.js";
+import * as queues from "./admin/queues.js";
 import * as schedules from "./admin/schedules.js";
 import * as check from "./check.js";
 import { Consumer } from "./consume/consumer.js";
@@ -37,6 +38,7 @@ import type {
   WorkerOptions,
 } from "./options.js";
 import { Producer } from "./produce/producer.js";
+import { Queue } from "./queue/queue.js";
 import { Receiver } from "./queue/receiver.js";
 import { LeaseThread } from "./queue/thread.js";
 import { Worker } from "./queue/worker.js";
@@ -81,11 +83,23 @@ export async function open(settings: Settings, options: ClientOptions): Promise<
 export class Client {
   readonly #session: Session;
   readonly #leaseThread: LeaseThread;
+  #queueProducer: Producer | undefined;
 
   /** @internal */
   constructor(session: Session) {
     this.#session = session;
     this.#leaseThread = new LeaseThread(session);
+  }
+
+  /** Returns the queue with this name, without a request. */
+  queue(name: string): Queue {
+    const producer = (this.#queueProducer ??= this.producer());
+    return new Queue(name, { session: this.#openSession(), producer, work: (options) => this.work(name, options) });
+  }
+
+  /** Returns the queue groups by name, with their depth, rates and last error. */
+  listQueues(options: CallOptions = {}): Promise<queues.QueueOverview[]> {
+    return queues.list(this.#session.transport, options);
   }
 
   /** Creates a producer. Reuse it, because batching and ordering are per producer. */
@@ -127,12 +141,15 @@ export class Client {
   }
 
   /** Creates a receiver, which returns the jobs of a queue group in batches for you to settle. */
-  receiver(topic: string, options: ReceiverOptions): Receiver {
+  receiver(topic: string, options: ReceiverOptions = {}): Receiver {
     return new Receiver(this.#openSession(), topic, options);
   }
 
   /** Creates a queue group in the topics that do not have it yet, and changes the given settings for all its topics. */
-  configureQueueGroup(topics: string | readonly string[], options: QueueGroupOptions): Promise<queueGroups.QueueGroup> {
+  configureQueueGroup(
+    topics: string | readonly string[],
+    options: QueueGroupOptions = {},
+  ): Promise<queueGroups.QueueGroup> {
     return queueGroups.configure(this.#session.transport, topics, options);
   }
 
@@ -152,27 +169,39 @@ export class Client {
   }
 
   /** Returns a queue group's dead letters from a topic, oldest first. A job appears shortly after its last attempt. */
-  listDeadLetters(topic: string, options: ListDeadLettersOptions): Promise<deadLetters.DeadLetter[]> {
+  listDeadLetters(topic: string, options: ListDeadLettersOptions = {}): Promise<deadLetters.DeadLetter[]> {
     return deadLetters.list(this.#session.transport, topic, options);
   }
 
   /** Delivers dead letters again. This has no timeout. After an interruption, you can repeat the call. */
-  replayDeadLetters(topic: string, options: ReplayOptions): Promise<deadLetters.DeadLetterResult> {
+  replayDeadLetters(topic: string, options: ReplayOptions = {}): Promise<deadLetters.DeadLetterResult> {
     return deadLetters.replay(this.#session.transport, topic, options);
   }
 
   /** Permanently deletes dead letters. */
-  purgeDeadLetters(topic: string, options: PurgeOptions): Promise<deadLetters.DeadLetterResult> {
+  purgeDeadLetters(topic: string, options: PurgeOptions = {}): Promise<deadLetters.DeadLetterResult> {
     return deadLetters.purge(this.#session.transport, topic, options);
   }
 
-  /** Returns the state of the job at a position, such as a receipt of `send`, without a scan. */
-  getJob(topic: string, position: JobPosition, options: GetJobOptions): Promise<jobs.JobStatus> {
+  /** Returns the state of the job at an address or a position, such as a receipt of `send`, without a scan. */
+  getJob(topic: string, position: string | JobPosition, options: GetJobOptions = {}): Promise<jobs.JobStatus> {
     return jobs.get(this.#session, topic, position, options);
   }
 
+  /**
+   * Runs a dead, retrying or delayed job now, only in this group, and returns the state that it had. A dead job starts
+   * again at its first attempt. A running or finished one rejects with `InvalidArgumentError`.
+   */
+  retryJob(
+    topic: string,
+    position: string | JobPosition,
+    options: GetJobOptions = {},
+  ): Promise<jobs.JobStatus["state"]> {
+    return jobs.retry(this.#session, topic, position, options);
+  }
+
   /** Iterates over jobs with their states, and requests pages as needed. Without `positions`, the leaders scan the topic. */
-  listJobs(topic: string, options: ListJobsOptions): AsyncIterableIterator<jobs.JobStatus> {
+  listJobs(topic: string, options: ListJobsOptions = {}): AsyncIterableIterator<jobs.JobStatus> {
     return jobs.list(this.#session, topic, options);
   }
 

@@ -4,6 +4,7 @@ export type { GroupLag, JobCounts, PartitionLag, QueueDepth } from "./admin/back
 export type { DeadLetter, DeadLetterResult } from "./admin/dead-letters.js";
 export type { Cancellation, JobState, JobStatus, Rescheduling } from "./admin/jobs.js";
 export type { QueueGroup } from "./admin/queue-groups.js";
+export type { QueueDeletion, QueueOverview, QueueState } from "./admin/queues.js";
 export type { Schedule } from "./admin/schedules.js";
 export { type Client, connect } from "./client.js";
 export type { Consumer } from "./consume/consumer.js";
@@ -31,6 +32,7 @@ export type * from "./options.js";
 export { type Partitioner, partitionFor } from "./produce/partitioner.js";
 export type { Producer } from "./produce/producer.js";
 export { type Job, Reject, Release, Retry } from "./queue/job.js";
+export type { Queue } from "./queue/queue.js";
 export type { ReceivedJob } from "./queue/received.js";
 export type { Receiver } from "./queue/receiver.js";
 export type { ConsumedRecord, Data, Position, Receipt, TopicPartition, TopicPartitionOffset } from "./records.js";

@@ -77,6 +77,8 @@ export interface RecordOptions {
   /** How long queue groups wait before they deliver the record. */
   delayMs?: number | undefined;
   /** The time from sending after which queue groups dead-letter the record instead of delivering it. */
+  expireAfterMs?: number | undefined;
+  /** Another name for `expireAfterMs`. */
   ttlMs?: number | undefined;
   /** Milliseconds since the Unix epoch. Default: now. */
   timestampMs?: number | undefined;
@@ -165,7 +167,8 @@ export interface ConsumerOptions extends FetchOptions {
 }
 
 export interface WorkerOptions {
-  group: string;
+  /** Default: the name of the topic. */
+  group?: string | undefined;
   /**
    * Returning acknowledges the job, once the records that the handler has sent are stored. An exception, or a failed
    * send whose promise the handler has ignored, is logged, and the job is retried after the group's backoff. Throw
@@ -176,7 +179,7 @@ export interface WorkerOptions {
   concurrency?: number | undefined;
   /** The limit of records that are requested ahead, if they can start within about 200 ms. Default 500. */
   prefetch?: number | undefined;
-  /** The duration of each lease extension, from 1 s to 12 h. Default: the group's `lease_duration`. */
+  /** The duration of each lease extension, from 1 s to 12 h. Default: the group's `leaseMs`. */
   leaseMs?: number | undefined;
   /** The filter of a new group. An existing group must have the same one. Default: the group's. */
   filter?: string | undefined;
@@ -215,7 +218,8 @@ export interface BreakerOptions {
 }
 
 export interface ReceiverOptions {
-  group: string;
+  /** Default: the name of the topic. */
+  group?: string | undefined;
   /** The time to settle or extend a job, from 1 s to 12 h. Default: the group's `leaseMs`. */
   leaseMs?: number | undefined;
   /** Whether to receive only the group's canary share. Default false. */
@@ -231,7 +235,8 @@ export interface ReceiveOptions extends CallOptions {
 
 /** An omitted setting keeps its value. The defaults apply to a new group. */
 export interface QueueGroupOptions extends CallOptions {
-  group: string;
+  /** Default: the name of the topic. */
+  group?: string | undefined;
   /** The lease of workers and receivers that request none, from 100 ms to 12 h. Default 30 s. */
   leaseMs?: number | undefined;
   /** The number of failed attempts after which a job is dead-lettered. Default 5. */
@@ -278,7 +283,8 @@ export interface JobPosition {
 }
 
 export interface GetJobOptions extends CallOptions {
-  group: string;
+  /** Default: the name of the topic. */
+  group?: string | undefined;
 }
 
 export interface JobSelection extends CallOptions {
@@ -291,8 +297,13 @@ export interface JobSelection extends CallOptions {
   positions?: readonly JobPosition[] | undefined;
 }
 
+export interface SelectJobsOptions extends GetJobOptions, Omit<JobSelection, "group" | "positions"> {
+  /** At most 10,000 addresses or positions. An empty array selects none. */
+  positions?: readonly JobPosition[] | readonly (string | JobPosition)[] | undefined;
+}
+
 /** Pass at most one of `key`, `messageId`, `filter` and `positions`. */
-export interface ListJobsOptions extends JobSelection {
+export interface ListJobsOptions extends SelectJobsOptions {
   /** Default: all states. */
   states?: readonly JobState[] | undefined;
   /** The limit of jobs per request, from 1 to 1,000. Default 100. */
@@ -300,7 +311,7 @@ export interface ListJobsOptions extends JobSelection {
 }
 
 /** Pass exactly one of `key`, `messageId`, `filter` and `positions`. */
-export interface CancelOptions extends JobSelection {
+export interface CancelOptions extends SelectJobsOptions {
   /** Only counts the jobs. */
   dryRun?: boolean | undefined;
   /**
@@ -351,12 +362,16 @@ export interface DeadLetterSelection extends CallOptions {
   filter?: string | undefined;
 }
 
-export interface ListDeadLettersOptions extends DeadLetterSelection {
+export interface ListDeadLettersOptions extends Omit<DeadLetterSelection, "group"> {
+  /** Default: the name of the topic. */
+  group?: string | undefined;
   /** Default: no limit. */
   limit?: number | undefined;
 }
 
-export interface PurgeOptions extends DeadLetterSelection {
+export interface PurgeOptions extends Omit<DeadLetterSelection, "group"> {
+  /** Default: the name of the topic. */
+  group?: string | undefined;
   /** Selects dead letters by their `storedOffset` instead of a filter. An empty array selects none. */
   storedOffsets?: readonly bigint[] | undefined;
   /** Whether to only count the selected dead letters. Default false. */
@@ -401,5 +416,24 @@ export interface CreateTopicOptions extends TopicOptions {
 
 export interface DeleteTopicOptions extends CallOptions {
   /** Whether to succeed if the topic does not exist. Default false. */
+  missingOk?: boolean | undefined;
+}
+
+/** The policy of the group and the settings of the topic. */
+export interface QueueOptions extends Omit<QueueGroupOptions, "group">, TopicOptions {}
+
+export type JobOptions = Omit<RecordOptions, "ttlMs" | "timestampMs">;
+
+export type QueueWorkerOptions = Omit<WorkerOptions, "group" | "handler">;
+
+export interface PauseOptions extends CallOptions {
+  /** From 1 s to 365 days. Default: until the queue is resumed. */
+  durationMs?: number | undefined;
+}
+
+export interface DeleteQueueOptions extends CallOptions {
+  /** Whether to delete a queue that has workers or running jobs. Default false. */
+  force?: boolean | undefined;
+  /** Whether to succeed if the queue does not exist. Default false. */
   missingOk?: boolean | undefined;
 }

@@ -1,11 +1,13 @@
 // The values that the application receives.
 
 import * as check from "./check.js";
+import { describe, invalid } from "./errors.js";
 import type * as pb from "./generated/flotilla/v1/records_pb.js";
 import { toJson } from "./json.js";
 import { inProcessSpan } from "./tracing.js";
 
 export const ROUTING_KEY = "routing-key";
+const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 /** Bytes, or text that is sent as UTF-8. */
 export type Data = string | Uint8Array;
@@ -66,6 +68,11 @@ export class ConsumedRecord implements TopicPartitionOffset {
     this.#group = group;
   }
 
+  /** The topic, partition and offset, such as `emails/0@3`. */
+  get address(): string {
+    return addressOf(this);
+  }
+
   get routingKey(): string | null {
     return this.header(ROUTING_KEY)?.toString() ?? null;
   }
@@ -73,6 +80,18 @@ export class ConsumedRecord implements TopicPartitionOffset {
   /** Returns the last value of a header. */
   header(name: string): Buffer | null {
     return this.headers.findLast(([key]) => key === name)?.[1] ?? null;
+  }
+
+  /** Decodes the value as JSON, or throws `InvalidArgumentError`. Like `JSON.parse`, it does not check the type. */
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any
+  json(): any {
+    try {
+      return JSON.parse(UTF8.decode(this.value ?? undefined));
+    } catch (error) {
+      throw invalid(
+        `the value of ${this.address} is not JSON: ${this.value?.length ? describe(error) : "it is empty"}`,
+      );
+    }
   }
 
   /** For `JSON.stringify`. Offsets become decimal strings, and bytes have the usual form of a `Buffer`. */
@@ -90,4 +109,8 @@ export class ConsumedRecord implements TopicPartitionOffset {
 /** Returns `topic/partition`, for messages and as a map key. */
 export function nameOf({ topic, partition }: TopicPartition): string {
   return `${topic}/${partition}`;
+}
+
+export function addressOf(position: TopicPartitionOffset): string {
+  return `${nameOf(position)}@${position.offset}`;
 }

@@ -10,12 +10,13 @@ import {
   TopicConfig_Cleanup,
   type Warnings,
 } from "./generated/flotilla/v1/admin_pb.js";
+import type { RetryOptions } from "./net/retry.js";
 import type { CallOptions, CreateTopicOptions, DeleteTopicOptions, TopicOptions } from "./options.js";
 import type { Session } from "./session.js";
 
 type TopicSettings = { readonly [K in Exclude<keyof TopicOptions, "signal">]: Exclude<TopicOptions[K], undefined> };
 
-/** A topic with its settings. `null` means unlimited or disabled. */
+/** A topic with its effective settings. `null` means unlimited or disabled. */
 export interface Topic extends TopicSettings {
   readonly name: string;
   /** Changes if the topic is deleted and recreated. */
@@ -27,12 +28,14 @@ const CLEANUPS: Record<Topic["cleanup"], TopicConfig_Cleanup> = {
   compact: TopicConfig_Cleanup.COMPACT,
   "compact+delete": TopicConfig_Cleanup.COMPACT_DELETE,
 };
+/** For older nodes, which omit the settings that have their defaults. */
 const DEFAULT_RETENTION_MS = 7 * check.DAY_MS;
 const DEFAULT_MAX_BATCH_BYTES = 1 << 20;
 const USAGE_TIMEOUT_MS = 2000;
 const CLEANUP_NAMES = Object.keys(CLEANUPS) as Topic["cleanup"][];
 
-const RULES: check.Rules<TopicOptions> = {
+/** @internal */
+export const TOPIC_RULES: check.Rules<TopicOptions> = {
   partitions: check.integer(1, 10_000),
   replicationFactor: check.integer(1, 7),
   retentionMs: check.nullable(check.milliseconds(1000, 36_500 * check.DAY_MS)),
@@ -60,7 +63,7 @@ const UPDATE_PATHS: Record<keyof TopicSettings, string> = {
 
 /** @internal */
 export async function create(session: Session, topic: string, options: CreateTopicOptions): Promise<Topic> {
-  check.options(options, { ...RULES, existOk: check.boolean });
+  check.options(options, { ...TOPIC_RULES, existOk: check.boolean });
   const { existOk, signal } = options;
   const request = { topic: toWire(topic, options) };
   try {
@@ -75,34 +78,25 @@ export async function create(session: Session, topic: string, options: CreateTop
     return fromWire(created);
   } catch (error) {
     if (!(existOk && error instanceof AlreadyExistsError)) throw error;
-    const existing = await get(session, topic, { signal });
-    warnOfDifferences(session, withDefaults(existing), options);
-    return fromWire(existing);
+    const existing = fromWire(await get(session, topic, { signal }));
+    const names = Object.keys(UPDATE_PATHS) as (keyof TopicSettings)[];
+    const found = differences(names.map((name) => [name, existing[name], options[name]]));
+    if (found) session.warn(`topic ${topic} already exists and was not changed: ${found}`);
+    return existing;
   }
 }
 
-/** Nodes omit the settings that have their defaults. */
-function withDefaults(wire: WireTopic): Topic {
-  const topic = fromWire(wire);
-  const hasDefaultRetention = !wire.config?.retention && topic.cleanup !== "compact";
-  return {
-    ...topic,
-    retentionMs: hasDefaultRetention ? DEFAULT_RETENTION_MS : topic.retentionMs,
-    maxBatchBytes: topic.maxBatchBytes || DEFAULT_MAX_BATCH_BYTES,
-  };
-}
-
-function warnOfDifferences({ warn }: Session, existing: Topic, options: TopicOptions): void {
-  const differences = (Object.keys(UPDATE_PATHS) as (keyof TopicSettings)[]).flatMap((name) => {
-    const [actual, requested] = [existing[name], options[name]].map((value) => {
-      if (typeof value === "number") return Math.ceil(value);
+/** @internal Describes the settings whose existing value is not the requested one. */
+export function differences(settings: (readonly [name: string, actual: unknown, requested: unknown])[]): string {
+  const texts = settings.flatMap(([name, ...values]) => {
+    const [actual, requested] = values.map((value) => {
+      if (typeof value === "number" && name.endsWith("Ms")) return Math.ceil(value);
       return check.isPlainObject(value) ? { ...value } : value;
     });
     if (requested === undefined || isDeepStrictEqual(actual, requested)) return [];
     return `${name} is ${JSON.stringify(actual)} instead of ${JSON.stringify(requested)}`;
   });
-  if (differences.length === 0) return;
-  warn(`topic ${existing.name} already exists and was not changed: ${differences.join(", ")}`);
+  return texts.join(", ");
 }
 
 /** @internal */
@@ -132,7 +126,7 @@ export async function list({ transport }: Session, options: CallOptions): Promis
 /** @internal */
 export async function update(session: Session, topic: string, options: TopicOptions): Promise<Topic> {
   const { transport, routes } = session;
-  check.options(options, RULES);
+  check.options(options, TOPIC_RULES);
   const paths = Object.entries(UPDATE_PATHS).flatMap(([key, path]) =>
     options[key as keyof TopicOptions] === undefined ? [] : [path],
   );
@@ -158,12 +152,7 @@ export async function remove(
   check.options(options, { missingOk: check.boolean, signal: check.signal });
   try {
     // A retry after an unknown outcome could delete a topic that another client has recreated.
-    await transport.callAny(
-      `delete topic ${topic}`,
-      Admin.method.deleteTopic,
-      { topic },
-      { signal: options.signal, shouldRetry: hadNoEffect, attemptTimeoutMs: Infinity },
-    );
+    await transport.callAny(`delete topic ${topic}`, Admin.method.deleteTopic, { topic }, atMostOnce(options.signal));
   } catch (error) {
     if (!(options.missingOk && error instanceof NotFoundError)) throw error;
   }
@@ -212,6 +201,11 @@ export function hadNoEffect(error: FlotillaError): boolean {
   return isTransient(error) && !error.outcomeUnknown;
 }
 
+/** @internal For a request that must not be repeated after an unknown outcome. */
+export function atMostOnce(signal: AbortSignal | undefined): RetryOptions {
+  return { signal, shouldRetry: hadNoEffect, attemptTimeoutMs: Infinity };
+}
+
 function toWire(topic: string, options: TopicOptions) {
   check.name("topic", topic);
   const { partitions, replicationFactor, labels, retentionMs, retentionBytes, maxBatchBytes, dedupWindowMs } = options;
@@ -225,17 +219,20 @@ function toWire(topic: string, options: TopicOptions) {
   return { topic, partitionCount: partitions, replicationFactor, labels, config };
 }
 
-function fromWire({ topic, topicId, partitionCount, replicationFactor, config, labels }: WireTopic): Topic {
+function fromWire(wire: WireTopic): Topic {
+  const { topic, topicId, partitionCount, replicationFactor, labels } = wire;
+  const config = wire.effectiveConfig ?? wire.config;
   const limit = (value: number) => (value > 0 ? value : null);
   const time = (duration?: Duration) => limit(duration ? durationMs(duration) : 0);
+  const retentionMs = config?.retention ? time(config.retention) : DEFAULT_RETENTION_MS;
   return {
     name: topic,
     id: topicId,
     partitions: partitionCount,
     replicationFactor,
-    retentionMs: time(config?.retention),
+    retentionMs: config?.cleanup === TopicConfig_Cleanup.COMPACT ? null : retentionMs,
     retentionBytes: limit(Number(config?.retentionBytes ?? 0)),
-    maxBatchBytes: config?.maxBatchBytes ?? 0,
+    maxBatchBytes: limit(config?.maxBatchBytes ?? 0) ?? DEFAULT_MAX_BATCH_BYTES,
     dedupWindowMs: time(config?.dedupWindow),
     cleanup: CLEANUP_NAMES.find((name) => CLEANUPS[name] === config?.cleanup) ?? "delete",
     labels,

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 import { Log } from "../src/codec/batch.js";
-import { Admin } from "../src/generated/flotilla/v1/admin_pb.js";
+import { Admin, TopicConfig_Cleanup } from "../src/generated/flotilla/v1/admin_pb.js";
 import { Groups } from "../src/generated/flotilla/v1/groups_pb.js";
 import { type Client, connect, partitionFor, Retry } from "../src/index.js";
 import { Transport } from "../src/net/transport.js";
@@ -47,7 +47,7 @@ test("an invalid argument fails with its value and the remedy", async (t) => {
     [client, "consumer", ["t", { group: "a\nb" }], /without control characters/],
     [client, "work", ["t", { ...worker, group: "é".repeat(513) }], /1024 bytes/],
     [client, "consumer", ["t", { group: "g", autoCommit: "false" }], /true or false/],
-    [client, "work", ["t", worker.handler], /such as { group, handler }/],
+    [client, "work", ["t", worker.handler], /such as { handler }/],
     [client, "work", ["t", { group: "g" }], /handler undefined/],
     [client, "work", ["t", { ...worker, leaseMs: 30 }], /leaseMs 30.*1000 to 43200000/],
     [client, "work", ["t", { ...worker, concurrency: NaN }], /NaN.*1 to 10000/],
@@ -188,6 +188,28 @@ test("creating an existing topic logs the requested settings that differ", async
     "flotilla: topic t already exists and was not changed: partitions is 1 instead of 3, dedupWindowMs is null instead of 1000",
     "flotilla: topic defaults already exists and was not changed: retentionMs is 604800000 instead of null",
   ]);
+});
+
+test("an unset setting of a topic has its default", async (t) => {
+  const { node, client } = await setUp(t);
+  const { COMPACT, COMPACT_DELETE } = TopicConfig_Cleanup;
+  const cases = [
+    [{ config: {}, effectiveConfig: { retention: { seconds: 60n }, maxBatchBytes: 4096 } }, 60_000, 4096],
+    [{ effectiveConfig: { retention: { seconds: -1n }, maxBatchBytes: 4096 } }, null, 4096],
+    [{ effectiveConfig: { retention: { seconds: 60n }, cleanup: COMPACT } }, null, 1 << 20],
+    // Older nodes.
+    [{}, 604_800_000, 1 << 20],
+    [{ config: { retention: { seconds: -1n } } }, null, 1 << 20],
+    [{ config: { cleanup: COMPACT } }, null, 1 << 20],
+    [{ config: { cleanup: COMPACT_DELETE, maxBatchBytes: 2048 } }, 604_800_000, 2048],
+  ] as const;
+  for (const [wire, ...expected] of cases) {
+    node.on(Admin.method.createTopic, (call) => call.reply(wire));
+    node.on(Admin.method.getTopic, (call) => call.reply(wire));
+    for (const topic of [await client.createTopic("t"), await client.describeTopic("t")]) {
+      assert.deepEqual([topic.retentionMs, topic.maxBatchBytes], expected);
+    }
+  }
 });
 
 test("a deletion with an unknown outcome is not repeated", async (t) => {

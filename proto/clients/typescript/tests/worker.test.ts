@@ -115,6 +115,35 @@ test("worker", async (t) => {
     assert.equal(process.listenerCount("SIGTERM"), 0);
   });
 
+  await t.test("a failure has the handler's frames and causes", async () => {
+    function inner(error = new Error("a")): never {
+      throw error;
+    }
+    const parse = (job: Job): unknown => job.json();
+    const recurse = (): number => recurse() + 1;
+    const wrap = () => inner(new Reject("b", { cause: new RangeError("c\n    at quoted (/x/y.js:1:1)") }));
+    const withStack = (...frames: string[]) =>
+      throwing(Object.assign(new Error("a"), { stack: ["Error: a", ...frames].join("\n    at ") }));
+    const here = "tests/worker.test.js:N";
+    const dependency = "get (/app/node_modules/got/index.js:2:1)";
+    const cases = [
+      [() => inner(), `${here} in inner\n${here} in handler`],
+      [parse, `${here} in parse`],
+      [recurse, `${here} in recurse`],
+      [wrap, `${here} in wrap\ncaused by RangeError: c\n${here} in wrap`],
+      [withStack(dependency, "async file:///my%20app/a.mjs:3:1", "x (node:internal/x:1:1)"), "my app/a.mjs:N"],
+      [withStack(dependency, "Array.map (<anonymous>)"), "got/index.js:N in get"],
+      [withStack("async send (C:\\app (x86)\\a.js:3:1)"), "app (x86)/a.js:N in send"],
+      [withStack(`${"f".repeat(1500)} (/a/b.js:1:1)`), `a/b.js:N in ${"f".repeat(1024 - 8 - 12)}`],
+      [throwing("text"), ""],
+      [() => new Release(), ""],
+    ] as const;
+    for (const [handler, stack] of cases) {
+      const [sent] = (await run({ handler })).settlements;
+      assert.equal(sent?.stack.replace(/:\d+/g, ":N"), stack);
+    }
+  });
+
   await t.test(
     "a job depends on the records of its handler, unless the handler has received their failure",
     async () => {

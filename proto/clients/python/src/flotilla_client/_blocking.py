@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
+from functools import cached_property
 from typing import Generic, Literal, Self, TypeVar, Unpack
 
 from . import _check, _schedules, _topics
@@ -15,6 +16,7 @@ from ._options import (
     ConsumerOptions,
     ProducerOptions,
     QueueGroupOptions,
+    QueueOptions,
     ReaderOptions,
     ReceiverOptions,
     ScheduleOptions,
@@ -29,6 +31,7 @@ from ._queue import admin as _groups
 from ._queue import dead_letters as _dead_letters
 from ._queue import jobs as _jobs
 from ._queue import leases as _leases
+from ._queue import queues as _queues
 from ._queue.receiver import ReceiverCore
 from ._queue.worker import WorkerCore
 from ._session import Resource, Session
@@ -47,14 +50,17 @@ from ._types import (
     JobStatus,
     NewRecord,
     Position,
+    QueueDeletion,
     QueueDepth,
     QueueGroup,
+    QueueOverview,
     Receipt,
     Record,
     Rescheduling,
     Schedule,
     Topic,
     TopicPartition,
+    address_of,
 )
 
 _R = TypeVar("_R", bound=Resource)
@@ -93,7 +99,21 @@ class Client(_Closeable[Session]):
 
     Closing it stops its workers, and closes everything else that it has created. This also happens at interpreter exit.
     If a send has failed and no call has raised its error, the process exits with code 1.
+
+    In the calls for queue groups, `group` defaults to the name of the topic.
     """
+
+    def queue(self, name: str) -> "Queue":
+        """Returns the queue with this name, without a request. See `Queue`."""
+        return Queue(self, name)
+
+    def list_queues(self) -> list[QueueOverview]:
+        """Returns the queue groups by name, with their depth, rates and last error."""
+        return complete(self._core.call(_queues.list_all, self._core))
+
+    @cached_property
+    def _queue_producer(self) -> "Producer":
+        return self.producer()
 
     def producer(self, **options: Unpack[ProducerOptions]) -> "Producer":
         """Creates a producer. Reuse it, because batching and ordering are per producer. See `ProducerOptions`."""
@@ -115,18 +135,30 @@ class Client(_Closeable[Session]):
         return Consumer(ConsumerCore(self._core, topics, group, options))
 
     def worker(
-        self, topics: str | Iterable[str], *, group: str, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]
+        self,
+        topics: str | Iterable[str],
+        *,
+        group: str | None = None,
+        handler: Callable[[Job], object],
+        **options: Unpack[WorkerOptions],
     ) -> "Worker":
         """Creates a worker of a queue group, which starts with `Worker.run`. See `WorkerOptions`."""
         return Worker(WorkerCore(self._core, topics, group, handler, options))
 
     def work(
-        self, topics: str | Iterable[str], *, group: str, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]
+        self,
+        topics: str | Iterable[str],
+        *,
+        group: str | None = None,
+        handler: Callable[[Job], object],
+        **options: Unpack[WorkerOptions],
     ) -> None:
         """Creates a `Worker` and runs it."""
         complete(WorkerCore(self._core, topics, group, handler, options).run())
 
-    def receiver(self, topics: str | Iterable[str], *, group: str, **options: Unpack[ReceiverOptions]) -> "Receiver":
+    def receiver(
+        self, topics: str | Iterable[str], *, group: str | None = None, **options: Unpack[ReceiverOptions]
+    ) -> "Receiver":
         """Joins a queue group, to receive batches of jobs and settle them explicitly. See `ReceiverOptions`."""
         return Receiver(ReceiverCore(self._core, topics, group, options))
 
@@ -158,7 +190,7 @@ class Client(_Closeable[Session]):
         return complete(self._core.call(_offsets.of_topic, self._core, topic, at))
 
     def configure_queue_group(
-        self, topics: str | Iterable[str], *, group: str, **options: Unpack[QueueGroupOptions]
+        self, topics: str | Iterable[str], *, group: str | None = None, **options: Unpack[QueueGroupOptions]
     ) -> QueueGroup:
         """Creates a queue group in these topics if necessary, and changes the given settings. See `QueueGroupOptions`.
 
@@ -170,15 +202,17 @@ class Client(_Closeable[Session]):
         """Returns a queue group with its policy, or raises `NotFoundError`."""
         return complete(self._core.call(_groups.describe, self._core, group))
 
-    def queue_depth(self, topic: str, *, group: str) -> QueueDepth:
-        """Counts a queue group's unsettled jobs in all partitions of a topic."""
+    def queue_depth(self, topic: str | None = None, *, group: str | None = None) -> QueueDepth:
+        """Counts a queue group's unsettled jobs. A single name is that of the group, and includes all its topics."""
         return complete(self._core.call(_groups.depth, self._core, topic, group))
 
     def group_lag(self, group: str) -> dict[TopicPartition, int]:
         """Returns the number of records in each partition that a group has not committed or settled."""
         return complete(self._core.call(_groups.lag, self._core, group))
 
-    def list_dead_letters(self, topic: str, *, group: str, filter: str | None = None, limit: int = 1000) -> list[DeadLetter]:
+    def list_dead_letters(
+        self, topic: str, *, group: str | None = None, filter: str | None = None, limit: int = 1000
+    ) -> list[DeadLetter]:
         """Returns the oldest dead letters that match a filter, such as "cause=REJECTED reason~timeout age<1h"."""
         return complete(self._core.call(_dead_letters.list_all, self._core, topic, group, filter, limit))
 
@@ -186,7 +220,7 @@ class Client(_Closeable[Session]):
         self,
         topic: str,
         *,
-        group: str,
+        group: str | None = None,
         letters: Iterable[DeadLetter] | None = None,
         filter: str | None = None,
         republish: bool = False,
@@ -200,21 +234,28 @@ class Client(_Closeable[Session]):
         return complete(self._core.call(_dead_letters.replay, self._core, topic, group, letters, filter, republish, rate))
 
     def purge_dead_letters(
-        self, topic: str, *, group: str, letters: Iterable[DeadLetter] | None = None, filter: str | None = None
+        self, topic: str, *, group: str | None = None, letters: Iterable[DeadLetter] | None = None, filter: str | None = None
     ) -> int:
         """Permanently deletes these dead letters, those that match a filter, or else all. Returns their number."""
         letters = _dead_letters.snapshot(letters)
         return complete(self._core.call(_dead_letters.purge, self._core, topic, group, letters, filter))
 
-    def get_job(self, topic: str, position: JobPosition, *, group: str) -> JobStatus:
-        """Returns the state of the job at a receipt's position or at (partition, offset), without a scan."""
+    def get_job(self, topic: str, position: JobPosition, *, group: str | None = None) -> JobStatus:
+        """Returns the state of the job at an address, at a receipt's position or at (partition, offset), without a scan."""
         return complete(self._core.call(_jobs.get, self._core, topic, group, position))
+
+    def retry_job(self, topic: str, position: JobPosition, *, group: str | None = None) -> JobState:
+        """Runs a dead, retrying or delayed job now, only in this group, and returns the state that it had.
+
+        A dead job starts again at its first attempt. A running or finished one raises `InvalidArgumentError`.
+        """
+        return complete(self._core.call(_jobs.retry, self._core, topic, group, position))
 
     def list_jobs(
         self,
         topic: str,
         *,
-        group: str,
+        group: str | None = None,
         key: Data | None = None,
         message_id: str | None = None,
         filter: str | None = None,
@@ -227,7 +268,7 @@ class Client(_Closeable[Session]):
         Pages are requested during the iteration. Without `positions`, the leaders scan the topic.
         """
         pages = _jobs.Pages(
-            topic, group, _jobs.select(key, message_id, filter, positions, is_required=False), states, page_size
+            topic, group, _jobs.select(topic, key, message_id, filter, positions, is_required=False), states, page_size
         )
 
         def iterate() -> Iterator[JobStatus]:
@@ -240,7 +281,7 @@ class Client(_Closeable[Session]):
         self,
         topic: str,
         *,
-        group: str,
+        group: str | None = None,
         key: Data | None = None,
         message_id: str | None = None,
         filter: str | None = None,
@@ -248,19 +289,19 @@ class Client(_Closeable[Session]):
         revoke_leases: bool = False,
         dry_run: bool = False,
     ) -> Cancellation:
-        """Cancels the jobs with a key or a message ID, those that match a filter, or those at (partition, offset).
+        """Cancels the jobs with a key or a message ID, those that match a filter, or those at some positions.
 
         A running job sees `Job.cancel_requested`, and any outcome other than an acknowledgement then cancels it. With
         `revoke_leases`, it loses its lease and is cancelled at once, or `UnsupportedError` is raised below feature level 17.
         """
-        selector = _jobs.select(key, message_id, filter, positions)
+        selector = _jobs.select(topic, key, message_id, filter, positions)
         return complete(self._core.call(_jobs.cancel, self._core, topic, group, selector, revoke_leases, dry_run))
 
     def reschedule_jobs(
         self,
         topic: str,
         *,
-        group: str,
+        group: str | None = None,
         key: Data | None = None,
         message_id: str | None = None,
         filter: str | None = None,
@@ -275,7 +316,7 @@ class Client(_Closeable[Session]):
         This replaces their delivery time and any backoff, but not their expiry time. Running jobs are unchanged, unless
         `revoke_leases` ends their leases, which uses no attempt and requires feature level 17.
         """
-        selector = _jobs.select(key, message_id, filter, positions)
+        selector = _jobs.select(topic, key, message_id, filter, positions)
         return complete(
             self._core.call(_jobs.reschedule, self._core, topic, group, selector, due, delay, revoke_leases, dry_run)
         )
@@ -305,6 +346,86 @@ class Client(_Closeable[Session]):
         complete(self._core.call(_schedules.delete, self._core, name))
 
 
+class Queue:
+    """A topic with a queue group of the same name, whose jobs are JSON values. It needs no closing."""
+
+    def __init__(self, client: Client, name: str) -> None:
+        self._client, self._session, self._name = client, client._core, _check.name("name", name)
+
+    def create(self, **options: Unpack[QueueOptions]) -> None:
+        """Creates the topic and the group, unless they exist. See `QueueOptions`.
+
+        An existing one is not changed, and a warning names the given settings that differ.
+        """
+        complete(self._session.call(_queues.create, self._session, self._name, options))
+
+    def send(
+        self,
+        job: object,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        message_id: str | None = None,
+        routing_key: str | None = None,
+        delay: Duration | None = None,
+        expire_after: Duration | None = None,
+    ) -> str:
+        """Stores a job as JSON, and returns its address, such as "emails/0@3". `NewRecord` describes the arguments.
+
+        It waits for the acknowledgement. Concurrent calls share batches.
+        """
+        delivery = self._client._queue_producer.send(
+            self._name,
+            _queues.encode(job),
+            key=key,
+            headers=headers,
+            message_id=message_id,
+            routing_key=routing_key,
+            delay=delay,
+            expire_after=expire_after,
+        )
+        return address_of(delivery.result())
+
+    def work(self, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]) -> None:
+        """Runs a `Worker`. In the handler, `Job.json` returns the value that was sent. See `WorkerOptions`."""
+        self._client.work(self._name, handler=handler, **options)
+
+    def job(self, address: JobPosition) -> JobStatus:
+        """Returns the state of a job, with its last error."""
+        return self._client.get_job(self._name, address)
+
+    def retry(self, address: JobPosition) -> JobState:
+        """Runs a dead, retrying or delayed job now, and returns the state that it had. See `Client.retry_job`."""
+        return self._client.retry_job(self._name, address)
+
+    def depth(self) -> int:
+        """Returns the number of unsettled jobs."""
+        return (self._client.queue_depth(self._name)).depth
+
+    def overview(self) -> QueueOverview:
+        """Returns the number of jobs in each state, the rates and the last error."""
+        return complete(self._session.call(_queues.overview, self._session, self._name))
+
+    def pause(self, duration: Duration | None = None) -> None:
+        """Stops deliveries for a duration, or until `resume`. Running jobs continue, and `send` still stores jobs."""
+        complete(self._session.call(_queues.pause, self._session, self._name, duration))
+
+    def resume(self) -> None:
+        """Ends a pause."""
+        complete(self._session.call(_queues.set_paused_until, self._session, self._name, None))
+
+    def purge(self) -> None:
+        """Skips all unsettled jobs, including delayed and retrying ones. Dead letters and other groups are not affected."""
+        complete(self._session.call(_queues.purge, self._session, self._name))
+
+    def delete(self, *, force: bool = False, missing_ok: bool = False) -> QueueDeletion:
+        """Deletes the group, and also the topic and the dead letters unless another group uses them.
+
+        Without `force`, it fails while the queue has workers or running jobs.
+        """
+        return complete(self._session.call(_queues.delete, self._session, self._name, force, missing_ok))
+
+
 class _Sender(Generic[_W]):
     _core: _W
 
@@ -319,6 +440,7 @@ class _Sender(Generic[_W]):
         message_id: str | None = None,
         routing_key: str | None = None,
         delay: Duration | None = None,
+        expire_after: Duration | None = None,
         ttl: Duration | None = None,
         timestamp_ms: int | None = None,
     ) -> "Delivery":
@@ -327,7 +449,7 @@ class _Sender(Generic[_W]):
         Waits only for the first lookup of a topic, and while the buffer is full. For high throughput, send many records
         before you wait for a delivery. The record carries the caller's OpenTelemetry context.
         """
-        record = Prepared(value, key, headers, message_id, routing_key, delay, ttl, timestamp_ms)
+        record = Prepared(value, key, headers, message_id, routing_key, delay, ttl, timestamp_ms, expire_after)
         while not (buffered := self._core.try_send(topic, partition, record)):
             complete(self._core.ready(topic, partition, record.content))
         return Delivery(self._core, *buffered)

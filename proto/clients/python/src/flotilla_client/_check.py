@@ -101,6 +101,15 @@ def group(value: str) -> str:
     return identifier("group", value)
 
 
+def queue_group(value: str | None, topic_names: list[str]) -> str:
+    """The default is the name of the only topic."""
+    if value is not None:
+        return group(value)
+    if len(topic_names) > 1:
+        raise invalid("group", value, f"a name, because there are {len(topic_names)} topics")
+    return name("topic", topic_names[0])
+
+
 def identifier(what: str, value: str) -> str:
     if not _ID.fullmatch(text(what, value)) or len(value.encode()) > _ID_MAX_BYTES:
         raise invalid(what, value, f"1 to {_ID_MAX_BYTES} bytes of UTF-8 without control characters")

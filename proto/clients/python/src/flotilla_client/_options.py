@@ -153,7 +153,7 @@ class WorkerOptions(LeaseOptions, total=False):
         until_empty: Whether to stop once the group has no unsettled jobs, including delayed ones and those of other
             workers. Default False.
         prefetch: The limit of records that are requested ahead, if they can start within about 200 ms. Default 500.
-        lease: The duration of each lease extension, from 1 s to 12 h. Default: the group's `lease_duration`.
+        lease: The duration of each lease extension, from 1 s to 12 h. Default: the group's `lease`.
         filter: The filter of a new group. An existing group must have the same one. Default: the group's.
         canary: Whether the worker receives only the group's canary share. Default False.
         shutdown_timeout: How long running handlers have to finish before their records are released. Default 30 s.
@@ -200,6 +200,8 @@ class QueueGroupOptions(TypedDict, total=False):
         dead_letter_topic: None, the default, selects TOPIC.GROUP.dlq.
         dead_letter_copy_value: Whether a dead letter contains the value instead of only a reference. Default True.
         filter: The expression that selects the group's records, or None for all.
+        max_rate: The limit of deliveries across all workers, such as (100, 60) for 100 in 60 seconds, or None for no limit.
+        canary_percent: The share of the jobs that canary workers receive, from 0 to 100, or None.
         priority_by: The header with a job's priority, such as "header:priority". 9 is first, 0 is last, and the default is 4.
         fair_by: "key" or "header:NAME", which identifies a job's tenant. The tenant with the fewest leases is served first.
         max_in_flight_per_tenant: The limit of one tenant's leased jobs in each partition. Requires `fair_by`.
@@ -218,6 +220,8 @@ class QueueGroupOptions(TypedDict, total=False):
     dead_letter_topic: str | None
     dead_letter_copy_value: bool
     filter: str | None
+    max_rate: tuple[int, Duration] | None
+    canary_percent: float | None
     priority_by: str | None
     fair_by: str | None
     max_in_flight_per_tenant: int | None
@@ -273,3 +277,7 @@ class TopicOptions(TypedDict, total=False):
     dedup_window: Duration | None
     cleanup: Cleanup
     labels: Mapping[str, str]
+
+
+class QueueOptions(QueueGroupOptions, TopicOptions, total=False):
+    """Keyword arguments of `Queue.create`: the policy as in `QueueGroupOptions`, and the settings as in `TopicOptions`."""

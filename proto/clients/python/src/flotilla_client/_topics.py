@@ -23,6 +23,9 @@ _CLEANUPS: dict[Cleanup, pb.TopicConfig.Cleanup] = {
 }
 _CLEANUP_NAMES = {number: name for name, number in _CLEANUPS.items()}
 _USAGE_TIMEOUT = 2
+# For older nodes, which omit the settings that have their defaults.
+_DEFAULT_RETENTION = 7 * _check.DAY
+_DEFAULT_MAX_BATCH_BYTES = 1 << 20
 
 
 async def create(session: Session, name: str, exist_ok: bool, options: TopicOptions) -> Topic:
@@ -34,7 +37,9 @@ async def create(session: Session, name: str, exist_ok: bool, options: TopicOpti
         if not exist_ok:
             raise
         existing = await describe(session, name)
-        _warn_of_differences(existing, _from_wire(request.topic), options)
+        requested = _from_wire(request.topic)
+        values = {option: (getattr(existing, option), getattr(requested, option)) for option in options}
+        warn_of_differences(f"topic {name}", values, "update_topic")
         return existing
     session.routes.forget(name)
     _log_warnings(created.warnings)
@@ -94,14 +99,13 @@ async def check_usage(session: Session, name: str, expression: str | None = None
             _log_warnings(await session.transport.call_any("Admin/CheckTopicUsage", request, pb.Warnings))
 
 
-def _warn_of_differences(existing: Topic, requested: Topic, options: TopicOptions) -> None:
+def warn_of_differences(what: str, values: Mapping[str, tuple[object, object]], remedy: str) -> None:
+    """`values` has the existing and the requested value of each declared setting."""
     differences = [
-        f"{option} is {getattr(existing, option)!r} instead of {getattr(requested, option)!r}"
-        for option in options
-        if getattr(existing, option) != getattr(requested, option)
+        f"{name} is {actual!r} instead of {wanted!r}" for name, (actual, wanted) in values.items() if actual != wanted
     ]
     if differences:
-        log.warning("topic %s already exists and was not changed: %s; use update_topic", existing.name, ", ".join(differences))
+        log.warning("%s already exists and was not changed: %s; use %s", what, ", ".join(differences), remedy)
 
 
 def _log_warnings(warnings: pb.Warnings) -> None:
@@ -138,15 +142,17 @@ def _to_wire(name: str, options: TopicOptions) -> pb.Topic:
 
 
 def _from_wire(topic: pb.Topic) -> Topic:
+    config = topic.effective_config if topic.HasField("effective_config") else topic.config
+    retention = config.retention.ToMilliseconds() / 1000 if config.HasField("retention") else float(_DEFAULT_RETENTION)
     return Topic(
         name=topic.topic,
         id=topic.topic_id,
         partitions=topic.partition_count,
         replication_factor=topic.replication_factor,
-        retention=max(0, topic.config.retention.ToMilliseconds()) / 1000 or None,
-        retention_bytes=max(0, topic.config.retention_bytes) or None,
-        max_batch_bytes=topic.config.max_batch_bytes,
-        dedup_window=topic.config.dedup_window.ToMilliseconds() / 1000 or None,
+        retention=retention if retention > 0 and config.cleanup != config.CLEANUP_COMPACT else None,
+        retention_bytes=max(0, config.retention_bytes) or None,
+        max_batch_bytes=config.max_batch_bytes or _DEFAULT_MAX_BATCH_BYTES,
+        dedup_window=config.dedup_window.ToMilliseconds() / 1000 or None,
         labels=dict(topic.labels),
-        cleanup=_CLEANUP_NAMES.get(topic.config.cleanup, "delete"),
+        cleanup=_CLEANUP_NAMES.get(config.cleanup, "delete"),
     )

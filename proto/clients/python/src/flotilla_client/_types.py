@@ -1,13 +1,15 @@
 """The values that the application sends and receives."""
 
+import json
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from . import _clock, _tracing
+from ._errors import InvalidArgumentError
 
 Data = bytes | bytearray | memoryview | str
 Duration = float | timedelta
@@ -30,8 +32,13 @@ JobState = Literal[
     "unknown",
     "unspecified",
 ]
+QueueState = Literal["idle", "active", "paused", "failing", "unspecified"]
 
 ROUTING_KEY = "routing-key"
+
+
+def address_of(job: "Receipt | Record | JobStatus") -> str:
+    return f"{job.topic}/{job.partition}@{job.offset}"
 
 
 class TopicPartition(NamedTuple):
@@ -42,6 +49,13 @@ class TopicPartition(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.topic}/{self.partition}"
+
+
+class Rate(NamedTuple):
+    """A number of deliveries per period, in seconds."""
+
+    records: int
+    period: float
 
 
 @dataclass(slots=True)
@@ -56,7 +70,8 @@ class NewRecord:
         message_id: Deduplicates the record if the topic has a `dedup_window`. Selects the partition if there is no key.
         routing_key: Words separated by dots, for filters such as `route("eu.#")`.
         delay: How long queue groups wait before they deliver the record.
-        ttl: The time from sending after which queue groups dead-letter the record instead of delivering it.
+        expire_after: The time from sending after which queue groups dead-letter the record instead of delivering it.
+        ttl: Another name for `expire_after`.
         timestamp_ms: Milliseconds since the Unix epoch. Default: now.
     """
 
@@ -67,6 +82,7 @@ class NewRecord:
     message_id: str | None = None
     routing_key: str | None = None
     delay: Duration | None = None
+    expire_after: Duration | None = None
     ttl: Duration | None = None
     timestamp_ms: int | None = None
 
@@ -95,6 +111,19 @@ class Record:
     message_id: str | None = None
     schema_id: int | None = None
     _group: str | None = field(default=None, init=False, repr=False, compare=False)
+
+    @property
+    def address(self) -> str:
+        """The topic, partition and offset, such as "emails/0@3"."""
+        return address_of(self)
+
+    def json(self) -> Any:
+        """Decodes the value as JSON, or raises `InvalidArgumentError`."""
+        try:
+            return json.loads((self.value or b"").decode("utf-8-sig"))
+        except (ValueError, RecursionError) as error:
+            defect = error if self.value else "it is empty"
+            raise InvalidArgumentError(f"the value of {self.address} is not JSON: {defect}") from None
 
     def header(self, name: str) -> bytes | None:
         """Returns the last value of a header, or None."""
@@ -140,7 +169,7 @@ Jobs = Job | Iterable[Job]
 
 @dataclass(frozen=True, kw_only=True)
 class Topic:
-    """A topic with its settings, as in `TopicOptions`. Durations are in seconds. None means unlimited or disabled."""
+    """A topic with its effective settings, as in `TopicOptions`. Durations are in seconds. None means unlimited or disabled."""
 
     name: str
     id: str
@@ -174,6 +203,8 @@ class QueueGroup:
     priority_by: str | None = None
     fair_by: str | None = None
     max_in_flight_per_tenant: int | None = None
+    max_rate: Rate | None = None
+    canary_percent: float | None = None
     settings: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -186,6 +217,7 @@ class JobStatus:
             node no longer knows how the job ended. "unspecified" for a state that is newer than this package.
         attempts: The failed attempts, plus the running one.
         last_error: The first 256 bytes of the reason of the last failed attempt.
+        stack: Where that attempt failed, innermost frame first. It has the bytes that `last_error` leaves.
         worker: The member ID or the address of the worker that holds it, or else of the last one that failed.
         due: When a waiting, delayed or retrying job became or becomes due.
         lease_expires: Set while it is running.
@@ -209,9 +241,12 @@ class JobStatus:
     message_id: str | None
     trace_id: str | None
     enqueued: datetime | None
+    stack: str | None = None
 
-
-JobPosition = Receipt | Record | JobStatus | tuple[int, int]
+    @property
+    def address(self) -> str:
+        """The topic, partition and offset, such as "emails/0@3"."""
+        return address_of(self)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -294,9 +329,57 @@ class QueueDepth:
     oldest_age: float | None
 
     @property
-    def unsettled(self) -> int:
+    def depth(self) -> int:
         """The total of all states."""
         return self.available + self.acquired + self.delayed + self.blocked + self.archiving + self.in_transaction
+
+    @property
+    def unsettled(self) -> int:
+        """Another name for `depth`."""
+        return self.depth
+
+
+@dataclass(frozen=True, kw_only=True)
+class QueueOverview:
+    """A queue group's jobs by state, and its recent results. The counts may be slightly stale.
+
+    Attributes:
+        state: "idle" without workers. "failing" if its last three attempts have failed, or all those of the last hour.
+        depth: All unsettled jobs, including those that wait for a transaction or for their dead letter.
+        dead: The dead letters that were not replayed or purged. An upper bound if their topic is shared.
+        workers: The workers with a stream.
+        oldest_age: The longest time in seconds for which an unsettled job has been due.
+        consecutive_failures: The attempts that have failed since the last acknowledgement.
+        last_error: The first line of the latest failure's reason. None without permission to read the topic.
+        paused_until: A time in the year 9999 means until it is resumed.
+        partial: Whether a leader did not report, so that the counts are lower bounds.
+    """
+
+    name: str
+    topics: Sequence[str]
+    state: QueueState
+    depth: int
+    waiting: int
+    delayed: int
+    running: int
+    retrying: int
+    dead: int
+    workers: int
+    oldest_age: float | None
+    completed_per_minute: float
+    failed_per_minute: float
+    consecutive_failures: int
+    last_error: str | None
+    paused_until: datetime | None
+    partial: bool
+
+
+@dataclass(frozen=True, kw_only=True)
+class QueueDeletion:
+    """The topics that `Queue.delete` has deleted, and those that remain, each with the reason."""
+
+    deleted_topics: Sequence[str]
+    kept_topics: Mapping[str, str]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -308,6 +391,7 @@ class DeadLetter:
         group: The queue group.
         cause: "MAX_DELIVERIES", "REJECTED", "EXPIRED" or "INVALID_RECORD".
         reason: The reason of the last failure.
+        stack: Where the last attempt failed, innermost frame first.
         attempts: The number of attempts.
         dead_lettered_at: When it was dead-lettered.
         stored_offset: Its offset in the dead-letter topic, which identifies it.
@@ -320,3 +404,12 @@ class DeadLetter:
     attempts: int
     dead_lettered_at: datetime
     stored_offset: int
+    stack: str | None = None
+
+    @property
+    def address(self) -> str:
+        """The address of the job, such as "emails/0@3"."""
+        return self.record.address
+
+
+JobPosition = str | Receipt | Record | JobStatus | DeadLetter | tuple[int, int]

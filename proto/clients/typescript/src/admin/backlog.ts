@@ -25,6 +25,8 @@ export interface JobCounts {
   /** Failed or expired, and not yet stored as dead letters. */
   readonly archiving: number;
   /** The sum of all states. */
+  readonly depth: number;
+  /** Another name for `depth`. */
   readonly unsettled: number;
   /** The longest time for which an unsettled job has been due, or `null` if there is none. */
   readonly oldestAgeMs: number | null;
@@ -110,9 +112,11 @@ function countJobs(partitions: StatsResponse_PartitionStats[]): JobCounts {
     blocked: sum(({ blocked, inTransaction }) => blocked + inTransaction),
     archiving: sum(({ archiving }) => archiving),
   };
+  const depth = Object.values(states).reduce((total, count) => total + count);
   return {
     ...states,
-    unsettled: Object.values(states).reduce((total, count) => total + count),
+    depth,
+    unsettled: depth,
     oldestAgeMs: longest(partitions.map(({ oldestAge }) => oldestAge)),
   };
 }

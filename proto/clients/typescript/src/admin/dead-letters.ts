@@ -34,6 +34,8 @@ export class DeadLetter extends ConsumedRecord {
   readonly cause: "MAX_DELIVERIES" | "REJECTED" | "EXPIRED" | "INVALID_RECORD" | "UNSPECIFIED";
   /** The failure that the last worker reported. */
   readonly reason: string;
+  /** Where the last attempt failed, innermost frame first. */
+  readonly stack: string | null;
   /** The number of failed attempts. */
   readonly attempts: number;
   /** The offset in the dead-letter topic, which selects this dead letter for a replay or purge. */
@@ -51,6 +53,7 @@ export class DeadLetter extends ConsumedRecord {
     const time = (timestamp: Timestamp | undefined) => (timestamp && timestampMs(timestamp)) || null;
     this.cause = (pb.DeadLetter_Cause[wire.cause] as DeadLetter["cause"] | undefined) ?? "UNSPECIFIED";
     this.reason = wire.reason;
+    this.stack = wire.stack || null;
     this.attempts = wire.deliveryCount;
     this.storedOffset = wire.storedOffset;
     this.firstDeliveryMs = time(wire.firstDelivery);
@@ -78,8 +81,8 @@ export async function list(
   options: ListDeadLettersOptions,
 ): Promise<DeadLetter[]> {
   check.name("topic", topic);
-  check.options(options, { ...SELECTION_RULES, limit: check.integer(1, Number.MAX_SAFE_INTEGER) }, ["group"]);
-  const { group, filter, limit = Infinity, signal } = options;
+  check.options(options, { ...SELECTION_RULES, limit: check.integer(1, Number.MAX_SAFE_INTEGER) });
+  const { group = topic, filter, limit = Infinity, signal } = options;
   const letters = [];
   let pageToken = "";
   do {
@@ -96,7 +99,7 @@ export async function list(
 
 /** @internal */
 export async function replay(transport: Transport, topic: string, options: ReplayOptions): Promise<DeadLetterResult> {
-  check.options(options, REPLAY_RULES, ["group"]);
+  check.options(options, REPLAY_RULES);
   const { REPUBLISH, REDELIVER } = pb.ReplayDeadLettersRequest_Mode;
   const fields = { mode: options.republish ? REPUBLISH : REDELIVER, recordsPerSecond: options.recordsPerSecond };
   return run(transport, "replay", topic, options, fields);
@@ -104,7 +107,7 @@ export async function replay(transport: Transport, topic: string, options: Repla
 
 /** @internal */
 export async function purge(transport: Transport, topic: string, options: PurgeOptions): Promise<DeadLetterResult> {
-  check.options(options, PURGE_RULES, ["group"]);
+  check.options(options, PURGE_RULES);
   return run(transport, "purge", topic, options, {});
 }
 
@@ -112,7 +115,7 @@ async function run(
   transport: Transport,
   verb: "replay" | "purge",
   topic: string,
-  { group, filter, storedOffsets, dryRun, signal }: PurgeOptions,
+  { group = topic, filter, storedOffsets, dryRun, signal }: PurgeOptions,
   fields: Pick<MessageInitShape<typeof pb.ReplayDeadLettersRequestSchema>, "mode" | "recordsPerSecond">,
 ): Promise<DeadLetterResult> {
   check.name("topic", topic);

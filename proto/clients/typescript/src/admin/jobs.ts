@@ -1,4 +1,4 @@
-// Gets, lists, cancels and reschedules jobs.
+// Gets, lists, retries, cancels and reschedules jobs.
 
 import { durationFromMs, type Timestamp, timestampDate, timestampFromDate } from "@bufbuild/protobuf/wkt";
 import * as check from "../check.js";
@@ -9,12 +9,13 @@ import type {
   CancelOptions,
   GetJobOptions,
   JobPosition,
-  JobSelection,
   ListJobsOptions,
   RescheduleOptions,
+  SelectJobsOptions,
 } from "../options.js";
+import { addressOf } from "../records.js";
 import type { Session } from "../session.js";
-import { isTransient } from "../topics.js";
+import { atMostOnce, isTransient } from "../topics.js";
 
 const STATES = [
   "waiting",
@@ -41,12 +42,16 @@ export type JobState = (typeof STATES)[number];
 /** The state of a job in one queue group. Finished, cancelled and skipped jobs have no attempts, error or worker. */
 export interface JobStatus extends JobPosition {
   readonly topic: string;
+  /** The topic, partition and offset, such as `emails/0@3`. */
+  readonly address: string;
   /** `unspecified` for a state that is newer than this package. */
   readonly state: JobState | "unspecified";
   /** The failed attempts, plus the running one. */
   readonly attempts: number;
   /** The first 256 bytes of the reason of the last failed attempt. */
   readonly lastError: string | null;
+  /** Where that attempt failed, innermost frame first. It has the bytes that `lastError` leaves. */
+  readonly stack: string | null;
   /** The member ID or the address of the worker that holds it, or else of the last one that failed. */
   readonly worker: string | null;
   /** When a waiting, delayed or retrying job became or becomes due. */
@@ -87,7 +92,7 @@ export interface Rescheduling {
   leased: number;
 }
 
-const SELECTION_RULES: check.Rules<JobSelection> = {
+const SELECTION_RULES: check.Rules<SelectJobsOptions> = {
   group: check.group,
   key: check.bytes,
   messageId: check.text,
@@ -121,15 +126,32 @@ const RESCHEDULE_RULES: check.Rules<RescheduleOptions> = {
 export async function get(
   { routes, transport }: Session,
   topic: string,
-  position: JobPosition,
+  position: string | JobPosition,
   options: GetJobOptions,
 ): Promise<JobStatus> {
   check.name("topic", topic);
-  check.options(options, { group: check.group, signal: check.signal }, ["group"]);
-  const { group, signal } = options;
-  const request = { groupId: group, topic, ...positionToWire(position) };
+  check.options(options, { group: check.group, signal: check.signal });
+  const { group = topic, signal } = options;
+  const request = { groupId: group, topic, ...positionToWire(topic, position) };
   await routes.lookup(topic, { signal });
   return fromWire(await transport.callAny(`get a job of group ${group}`, Queue.method.getJob, request, { signal }));
+}
+
+/** @internal */
+export async function retry(
+  { routes, transport }: Session,
+  topic: string,
+  position: string | JobPosition,
+  options: GetJobOptions,
+): Promise<JobStatus["state"]> {
+  check.name("topic", topic);
+  check.options(options, { group: check.group, signal: check.signal });
+  const { group = topic, signal } = options;
+  const request = { groupId: group, topic, ...positionToWire(topic, position) };
+  await routes.lookup(topic, { signal });
+  const operation = `retry a job of group ${group}`;
+  const { previousState } = await transport.callAny(operation, Queue.method.retryJob, request, atMostOnce(signal));
+  return stateFromWire(previousState);
 }
 
 /** @internal */
@@ -139,9 +161,9 @@ export async function* list(
   options: ListJobsOptions,
 ): AsyncIterableIterator<JobStatus> {
   check.name("topic", topic);
-  check.options(options, LIST_RULES, ["group"]);
-  const { group, positions, states, pageSize, signal } = options;
-  const selector = selectorOf(options, "at most");
+  check.options(options, LIST_RULES);
+  const { group = topic, positions, states, pageSize, signal } = options;
+  const selector = selectorOf(topic, options, "at most");
   // On the wire, an empty array matches all jobs.
   if (positions?.length === 0 || states?.length === 0) return;
   const request = { groupId: group, topic, selector, states: states?.map(stateToWire), pageSize, pageToken: "" };
@@ -156,9 +178,9 @@ export async function* list(
 /** @internal */
 export async function cancel({ transport }: Session, topic: string, options: CancelOptions): Promise<Cancellation> {
   check.name("topic", topic);
-  check.options(options, CANCEL_RULES, ["group"]);
-  const { group, positions, dryRun = false, revokeLeases, signal } = options;
-  const selector = selectorOf(options, "exactly");
+  check.options(options, CANCEL_RULES);
+  const { group = topic, positions, dryRun = false, revokeLeases, signal } = options;
+  const selector = selectorOf(topic, options, "exactly");
   const request = { groupId: group, topic, ...selector, validateOnly: dryRun, revokeLeases, pageToken: "" };
   const total = { cancelled: 0, leased: 0, pendingCommit: 0, replayed: 0, archiving: 0 };
   if (positions?.length === 0) return { ...total, coversLeased: false };
@@ -184,15 +206,15 @@ export async function reschedule(
   options: RescheduleOptions,
 ): Promise<Rescheduling> {
   check.name("topic", topic);
-  check.options(options, RESCHEDULE_RULES, ["group"]);
-  const { group, positions, due, delayMs, dryRun = false, revokeLeases, signal } = options;
+  check.options(options, RESCHEDULE_RULES);
+  const { group = topic, positions, due, delayMs, dryRun = false, revokeLeases, signal } = options;
   if ((due === undefined) === (delayMs === undefined)) {
     throw invalid("invalid time: pass exactly one of due and delayMs");
   }
   const request = {
     groupId: group,
     topic,
-    selector: selectorOf(options, "exactly"),
+    selector: selectorOf(topic, options, "exactly"),
     due: due && timestampFromDate(due),
     delay: delayMs === undefined ? undefined : durationFromMs(Math.ceil(delayMs)),
     validateOnly: dryRun,
@@ -212,7 +234,11 @@ export async function reschedule(
   return total;
 }
 
-function selectorOf({ key, messageId, filter, positions }: JobSelection, amount: "exactly" | "at most") {
+function selectorOf(
+  topic: string,
+  { key, messageId, filter, positions }: SelectJobsOptions,
+  amount: "exactly" | "at most",
+) {
   const count = [key, messageId, filter, positions].filter((given) => given !== undefined).length;
   if (count === 0 && amount === "at most") return undefined;
   if (count !== 1) throw invalid(`invalid selection: pass ${amount} one of key, messageId, filter and positions`);
@@ -220,16 +246,27 @@ function selectorOf({ key, messageId, filter, positions }: JobSelection, amount:
     key: key === undefined ? undefined : Buffer.from(key),
     messageId,
     filter: filter === undefined ? undefined : { expression: filter },
-    positions: positions?.map(positionToWire),
+    positions: positions?.map((position) => positionToWire(topic, position)),
   };
 }
 
-function positionToWire(position: JobPosition): JobPosition {
-  check.rule("a receipt, a job or { partition, offset }", check.isPlainObject)("position", position);
+function positionToWire(topic: string, given: string | JobPosition): JobPosition {
+  const position = typeof given === "string" ? parseAddress(topic, given) : given;
+  check.rule("a receipt, a job, an address or { partition, offset }", check.isPlainObject)("position", position);
   const { partition, offset } = position;
   check.partition("partition", partition);
   check.offset("offset", offset);
   return { partition, offset };
+}
+
+function parseAddress(topic: string, address: string): JobPosition {
+  const [, name, partition = "", offset = ""] = /^([^/]+)\/(\d{1,19})@(\d{1,19})$/.exec(address) ?? [];
+  check.rule(`${topic}/PARTITION@OFFSET, such as "${topic}/0@3"`, () => name === topic)("address", address);
+  return { partition: Number(partition), offset: BigInt(offset) };
+}
+
+function stateFromWire(wire: Job_State): JobStatus["state"] {
+  return STATES.find((state) => stateToWire(state) === wire) ?? "unspecified";
 }
 
 function stateToWire(state: JobState): Job_State {
@@ -242,9 +279,11 @@ function fromWire(wire: WireJob): JobStatus {
     topic: wire.topic,
     partition: wire.partition,
     offset: wire.offset,
-    state: STATES.find((state) => stateToWire(state) === wire.state) ?? "unspecified",
+    address: addressOf(wire),
+    state: stateFromWire(wire.state),
     attempts: wire.attempts,
     lastError: wire.lastError || null,
+    stack: wire.stack || null,
     worker: wire.worker || null,
     due: date(wire.due),
     leaseExpires: date(wire.leaseExpires),

@@ -9,7 +9,7 @@ import type { RetryOptions } from "../net/retry.js";
 import type { Transport } from "../net/transport.js";
 import type { CallOptions, QueueGroupOptions } from "../options.js";
 import { DEFAULT_LEASE_MS, LEASE_MAX_MS } from "../queue/messages.js";
-import { isTransient } from "../topics.js";
+import { differences, isTransient } from "../topics.js";
 
 type QueueSettings = {
   readonly [K in Exclude<keyof QueueGroupOptions, "group" | "signal">]-?: Exclude<QueueGroupOptions[K], undefined>;
@@ -28,8 +28,8 @@ const DEFAULT_JITTER = 0.2;
 const BACKOFF_MAX_MS = 7 * check.DAY_MS;
 const RATE_RULES = { records: check.integer(1, 1_000_000_000), periodMs: check.integer(1, check.DAY_MS) };
 
-const RULES: check.Rules<QueueGroupOptions> = {
-  group: check.group,
+/** @internal */
+export const POLICY_RULES: check.Rules<Omit<QueueGroupOptions, "group">> = {
   leaseMs: check.milliseconds(100, LEASE_MAX_MS),
   maxDeliveries: check.integer(1, 1000),
   maxInFlight: check.integer(1, 10_000),
@@ -72,21 +72,15 @@ export async function configure(
   options: QueueGroupOptions,
 ): Promise<QueueGroup> {
   const names = check.topics(topics);
-  check.options(options, RULES, ["group"]);
-  const { group, filter, maxRate, canaryPercent, backoffMs = 0, backoffMaxMs = Infinity, signal } = options;
-  if (backoffMaxMs < backoffMs) {
-    throw invalid(`invalid backoffMaxMs ${backoffMaxMs}: pass at least the backoffMs of ${backoffMs}`);
-  }
+  check.options(options, { group: check.group, ...POLICY_RULES });
+  checkBackoff(options);
+  const group = check.queueGroup(options.group, names);
+  const { filter, maxRate, canaryPercent, signal } = options;
   // The request replaces the whole policy.
   const current = await get(transport, group, { signal }).catch((error: unknown) => {
     if (!(error instanceof NotFoundError)) throw error;
   });
-  const paths = Object.entries(UPDATE_PATHS).flatMap(([key, path]) =>
-    options[key as keyof QueueGroupOptions] === undefined ? [] : [path],
-  );
-  const settings = Object.entries(options.settings ?? {}).filter(
-    ([name]) => !paths.includes(name === "canary" ? UPDATE_PATHS.canaryPercent : name),
-  );
+  const { paths, settings } = changesOf(options);
   const request = {
     group: {
       groupId: group,
@@ -112,6 +106,29 @@ export async function configure(
 }
 
 /** @internal */
+export function checkBackoff({ backoffMs = 0, backoffMaxMs = Infinity }: QueueGroupOptions): void {
+  if (backoffMaxMs < backoffMs) {
+    throw invalid(`invalid backoffMaxMs ${backoffMaxMs}: pass at least the backoffMs of ${backoffMs}`);
+  }
+}
+
+/** @internal */
+export function warnOfDifferences(transport: Transport, existing: QueueGroup, options: QueueGroupOptions): void {
+  const hasSameFilter = withoutSpacing(existing.filter) === withoutSpacing(options.filter);
+  const skipped = ["settings", "signal", ...(hasSameFilter ? ["filter"] : [])];
+  const names = Object.keys(POLICY_RULES).filter((name) => !skipped.includes(name));
+  const found = differences([
+    ...(names as (keyof QueueSettings)[]).map((name) => [name, existing[name], options[name]] as const),
+    ...changesOf(options).settings.map(
+      ([name, value]) => [`settings.${name}`, existing.settings[name] ?? null, value] as const,
+    ),
+  ]);
+  if (found) {
+    transport.warn(`queue ${existing.name} already exists and was not changed: ${found}; use configureQueueGroup`);
+  }
+}
+
+/** @internal */
 export async function describe(transport: Transport, group: string, options: CallOptions): Promise<QueueGroup> {
   check.group("group", group);
   check.options(options, { signal: check.signal });
@@ -127,6 +144,22 @@ async function get(transport: Transport, groupId: string, options: RetryOptions)
   const group = await transport.callAny(`describe group ${groupId}`, Groups.method.getGroup, { groupId }, options);
   if (group.groupType === GroupType.QUEUE) return group;
   throw createError("GROUP_TYPE_MISMATCH", `group ${groupId} is a consumer group: pass the name of a queue group`);
+}
+
+/** The fields outside the policy that the options set, and the settings that no option overrides. */
+function changesOf(options: QueueGroupOptions) {
+  const paths = Object.entries(UPDATE_PATHS).flatMap(([key, path]) =>
+    options[key as keyof QueueGroupOptions] === undefined ? [] : [path],
+  );
+  const settings = Object.entries(options.settings ?? {}).filter(
+    ([name]) => !paths.includes(name === "canary" ? UPDATE_PATHS.canaryPercent : name),
+  );
+  return { paths, settings };
+}
+
+/** Nodes reformat a filter. */
+function withoutSpacing(expression: string | null | undefined): string {
+  return expression?.replace(/("(?:\\.|[^"\\])*")|\s/g, "$1") ?? "";
 }
 
 function mergePolicy(current: WirePolicy | undefined, options: QueueGroupOptions) {

@@ -43,6 +43,7 @@ export const RECORD_RULES: check.Rules<RecordOptions> = {
   messageId: check.nullable(check.text),
   routingKey: check.nullable(check.text),
   delayMs: check.milliseconds(0, DELAY_MAX_MS),
+  expireAfterMs: check.milliseconds(1, DELAY_MAX_MS),
   ttlMs: check.milliseconds(1, DELAY_MAX_MS),
   timestampMs: check.integer(1, Date.UTC(10_000, 0) - 1),
 };
@@ -50,9 +51,13 @@ export const RECORD_RULES: check.Rules<RecordOptions> = {
 /** Copies all bytes, so that the caller can reuse its buffers. `options` must have passed {@link RECORD_RULES}. */
 export function prepare(value: Data | null, options: RecordOptions): Prepared {
   checkValue("value", value);
-  const { key = null, messageId, delayMs, ttlMs } = options;
-  if (ttlMs !== undefined && delayMs !== undefined && ttlMs <= delayMs) {
-    throw invalid(`invalid ttlMs ${ttlMs}: pass more than the delayMs of ${delayMs}, because both start now`);
+  const { key = null, messageId, delayMs, ttlMs, expireAfterMs = ttlMs } = options;
+  if (ttlMs !== undefined && options.expireAfterMs !== undefined) {
+    throw invalid("both expireAfterMs and its other name ttlMs are set: pass only one");
+  }
+  if (expireAfterMs !== undefined && delayMs !== undefined && expireAfterMs <= delayMs) {
+    const name = ttlMs === undefined ? "expireAfterMs" : "ttlMs";
+    throw invalid(`invalid ${name} ${expireAfterMs}: pass more than the delayMs of ${delayMs}, because both start now`);
   }
   let headers = headersOf(options);
   const payloadBytes =
@@ -84,7 +89,7 @@ export function prepare(value: Data | null, options: RecordOptions): Prepared {
     headers: headers.map(([key, value]) => ({ key, value })),
     messageId: messageId ?? undefined,
     deliverAtMs: after(delayMs),
-    expireAtMs: after(ttlMs),
+    expireAtMs: after(expireAfterMs),
   });
   const contentBytes = sizeWith(headers);
   const size = contentBytes + RECORD_OVERHEAD + HEADER_OVERHEAD * headers.length;

@@ -3,7 +3,7 @@
 import * as check from "../check.js";
 import { invalid } from "../errors.js";
 import { type Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
-import { ConsumedRecord, nameOf } from "../records.js";
+import { ConsumedRecord } from "../records.js";
 import type { Claim, Settlement } from "./settlement.js";
 
 /** @internal */
@@ -50,7 +50,7 @@ export class Job extends ConsumedRecord {
 
   /** @internal */
   claim(): Claim {
-    if (!this.#lease.claim) throw invalid(`job ${labelOf(this)} has no lease: pass a job from a worker or a receiver`);
+    if (!this.#lease.claim) throw invalid(`job ${this.address} has no lease: pass a job from a worker or a receiver`);
     return this.#lease.claim();
   }
 }
@@ -110,11 +110,6 @@ export function settlementOf(outcome: Retry | Reject | Release): Settlement {
 }
 
 /** @internal */
-export function labelOf(job: Job): string {
-  return `${nameOf(job)}@${job.offset}`;
-}
-
-/** @internal */
 export function alreadySettled(job: Job): Error {
-  return invalid(`job ${labelOf(job)} is already settled: settle each job once`);
+  return invalid(`job ${job.address} is already settled: settle each job once`);
 }

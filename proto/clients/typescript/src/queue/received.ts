@@ -6,7 +6,7 @@ import { type Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/q
 import type { Transport } from "../net/transport.js";
 import { now } from "../waiting.js";
 import { CancelSource } from "./cancellation.js";
-import { alreadySettled, checkDelay, Job, type JobLease, labelOf, Retry, settlementOf } from "./job.js";
+import { alreadySettled, checkDelay, Job, type JobLease, Retry, settlementOf } from "./job.js";
 import { LEASE_MAX_MS } from "./messages.js";
 import type { Claim, Settlement } from "./settlement.js";
 import type { Settler } from "./settler.js";
@@ -129,7 +129,7 @@ export class HeldLease implements JobLease {
       accept: () => undefined,
       withdraw: (settlement) => {
         this.#lose(
-          createError("LEASE_EXPIRED", `job ${labelOf(this.job)} was returned, because its transaction failed`),
+          createError("LEASE_EXPIRED", `job ${this.job.address} was returned, because its transaction failed`),
         );
         this.#sendInBackground(settlement);
       },
@@ -157,7 +157,7 @@ export class HeldLease implements JobLease {
     try {
       if (await this.owner.settler.settle(this.#deliveryId, settlement)) this.#cancellation.cancel();
     } catch (cause) {
-      const error = amend(cause, { message: `job ${labelOf(this.job)}: ${describe(cause)}` });
+      const error = amend(cause, { message: `job ${this.job.address}: ${describe(cause)}` });
       if (error instanceof FencedError) this.#lose(error);
       throw error;
     }
@@ -173,7 +173,7 @@ export class HeldLease implements JobLease {
   #expireAt(time: number): void {
     this.#expiresAt = time;
     clearTimeout(this.#timer);
-    const expire = () => this.#lose(createError("LEASE_EXPIRED", `the lease of ${labelOf(this.job)} has expired`));
+    const expire = () => this.#lose(createError("LEASE_EXPIRED", `the lease of ${this.job.address} has expired`));
     this.#timer = setTimeout(expire, Math.max(0, time - now())).unref();
   }
 

@@ -30,7 +30,7 @@ const RECEIVE_RULES: check.Rules<ReceiveOptions> = {
 export class Receiver {
   readonly #session: Session;
   readonly #topic: string;
-  readonly #options: ReceiverOptions;
+  readonly #options: ReceiverOptions & { group: string };
   readonly #leases: LeaseOwner;
   /** Ends the waits of the application, and then the calls in flight. */
   readonly #closing = sharedController();
@@ -44,12 +44,12 @@ export class Receiver {
   /** @internal */
   constructor(session: Session, topic: string, options: ReceiverOptions) {
     check.name("topic", topic);
-    check.options(options, RULES, ["group"]);
+    check.options(options, RULES);
     const { transport } = session;
-    const { group } = options;
+    const { group = topic } = options;
     this.#session = session;
     this.#topic = topic;
-    this.#options = { ...options };
+    this.#options = { ...options, group };
     const settler = new Settler(transport, group, this.#disconnecting.signal);
     this.#leases = { transport, group, settler, held: new Set() };
     session.receivers.add(this);

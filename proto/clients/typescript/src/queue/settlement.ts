@@ -4,15 +4,18 @@ import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { amend, FencedError, type FlotillaError } from "../errors.js";
 import { SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
 
-/** With the longest reasons, a request has at most 3 MiB. */
+/** With the longest reasons and stacks, a request has about 3 MiB. */
 export const SETTLEMENTS_PER_REQUEST = 1000;
 export const REASON_MAX = 1000;
+/** A dead letter keeps this many bytes of the reason and the stack. */
+const FAILURE_MAX = 1024;
 const { ACK, RETRY } = SettleRequest_Outcome;
 
 export interface Settlement {
   outcome: SettleRequest_Outcome;
   delayMs?: number;
   reason?: string;
+  stack?: string;
   unprocessed?: boolean;
 }
 
@@ -33,9 +36,11 @@ export function timedOut(timeoutMs: number): Settlement {
   return { outcome: RETRY, reason: `timed out after ${timeoutMs}ms` };
 }
 
-export function toWire(deliveryId: Uint8Array, { outcome, reason, unprocessed, delayMs }: Settlement) {
+export function toWire(deliveryId: Uint8Array, { outcome, reason, stack, unprocessed, delayMs }: Settlement) {
   const delay = delayMs === undefined ? undefined : durationFromMs(Math.ceil(delayMs));
-  return { deliveryId, outcome, reason: reason?.slice(0, REASON_MAX), unprocessed, delay };
+  const text = reason?.slice(0, REASON_MAX);
+  const start = stack?.slice(0, FAILURE_MAX - (text?.length ?? 0));
+  return { deliveryId, outcome, reason: text, stack: start, unprocessed, delay };
 }
 
 /** A retried settlement also fails if its first attempt took effect. `isUncertain` is whether that is possible. */

@@ -14,11 +14,12 @@ import { CancelSource, isCancellation } from "./cancellation.js";
 import { waitUntilEmpty } from "./emptiness.js";
 import { detailsOf, reasonOf } from "./failure.js";
 import { callHandler, HandlerTimeout } from "./handler.js";
-import { alreadySettled, isOutcome, Job, labelOf, settlementOf } from "./job.js";
+import { alreadySettled, isOutcome, Job, Release, settlementOf } from "./job.js";
 import { type Command, LEASE_MAX_MS, LeaseState, type Notice, type QueueSettings } from "./messages.js";
 import { Prefetched } from "./prefetched.js";
 import { type Claim, type Settlement, timedOut } from "./settlement.js";
 import { onTermination } from "./signals.js";
+import { stackOf } from "./stack.js";
 import type { LeaseThread } from "./thread.js";
 
 /** How long an aborted handler has to clean up before its job is released. */
@@ -85,8 +86,9 @@ export class Worker {
     options: WorkerOptions,
   ) {
     const names = check.topics(topics);
-    check.options(options, RULES, ["group", "handler"]);
-    const { group, concurrency = 1, prefetch = 500, leaseMs, filter, canary, handlerTimeoutMs } = options;
+    check.options(options, RULES, ["handler"]);
+    const group = check.queueGroup(options.group, names);
+    const { concurrency = 1, prefetch = 500, leaseMs, filter, canary, handlerTimeoutMs } = options;
     this.#options = { ...options };
     this.#settings = { topics: names, group, concurrency, prefetch, leaseMs, filter, canary, handlerTimeoutMs };
     this.#breaker = new Breaker(options.breaker);
@@ -178,7 +180,7 @@ export class Worker {
         case "lost":
           // An extension also fails if the transaction's settlement has arrived first.
           if (!task || task.isClaimed) break;
-          task.controller.abort(createError("LEASE_EXPIRED", `the lease of ${labelOf(task.job)} was lost`));
+          task.controller.abort(createError("LEASE_EXPIRED", `the lease of ${task.job.address} was lost`));
           break;
         case "ended":
           if (task) void this.#report(task, notice.error ? fromData(notice.error) : null);
@@ -276,9 +278,10 @@ export class Worker {
   }
 
   #settlementAfter({ job, state, controller }: Task, error: unknown): Settlement {
-    const attempt = `${labelOf(job)} in attempt ${job.attempt}`;
+    const attempt = `${job.address} in attempt ${job.attempt}`;
     try {
-      if (isOutcome(error)) return settlementOf(error);
+      if (error instanceof Release) return settlementOf(error);
+      if (isOutcome(error)) return { ...settlementOf(error), stack: stackOf(error) };
       if (this.#abandoning.signal.aborted) return { outcome: RELEASE };
       if (error instanceof HandlerTimeout) {
         state.expireAt(0);
@@ -291,7 +294,7 @@ export class Worker {
       // Even `instanceof` throws for some values, such as a revoked proxy.
     }
     this.session.warn(`the handler failed for ${attempt}: ${detailsOf(error)}`);
-    return { outcome: RETRY, reason: reasonOf(error) };
+    return { outcome: RETRY, reason: reasonOf(error), stack: stackOf(error) };
   }
 
   /** Passes a handler's result to the circuit breaker. A rejection or release is no evidence about the next job. */
@@ -337,7 +340,7 @@ export class Worker {
   #claim(task: Task, deliveryId: Uint8Array): Claim {
     if (task.isClaimed) throw alreadySettled(task.job);
     if (!this.#running.has(task)) {
-      throw createError("LEASE_EXPIRED", `the handler of ${labelOf(task.job)} has returned or timed out`);
+      throw createError("LEASE_EXPIRED", `the handler of ${task.job.address} has returned or timed out`);
     }
     task.isClaimed = true;
     return {
@@ -371,7 +374,7 @@ export class Worker {
     if (!onSettled) {
       // A transaction reports its own failure.
       if (error && !task.isClaimed) {
-        this.session.warn(`cannot confirm the settlement of ${labelOf(task.job)}: ${error.message}`);
+        this.session.warn(`cannot confirm the settlement of ${task.job.address}: ${error.message}`);
       }
       return;
     }

@@ -8,7 +8,7 @@ import { prepare, RECORD_RULES } from "../produce/record.js";
 import { Job } from "../queue/job.js";
 import type { Data } from "../records.js";
 
-export interface JobFields extends Omit<RecordOptions, "delayMs" | "ttlMs"> {
+export interface JobFields extends Omit<RecordOptions, "delayMs" | "expireAfterMs" | "ttlMs"> {
   /** Default `test`. */
   topic?: string | undefined;
   /** Default 0. */

@@ -5,7 +5,7 @@ import { SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
 import { Transactions } from "../generated/flotilla/v1/transactions_pb.js";
 import { fromWire } from "../net/status.js";
 import type { Transport } from "../net/transport.js";
-import { type Job, labelOf } from "../queue/job.js";
+import { type Job } from "../queue/job.js";
 import { type Claim, type Settlement, SETTLEMENTS_PER_REQUEST, toWire } from "../queue/settlement.js";
 import { isFatal, mayRepeat } from "./coordinator.js";
 import type { Scope } from "./scope.js";
@@ -26,7 +26,7 @@ export async function addSettlements(
       unaccepted.set(claim, job);
       // There, its delivery ID could identify another record.
       if (claim.clusterId !== transport.settings.clusterId) {
-        throw invalid(`job ${labelOf(job)} is from another cluster: settle it after the commit`);
+        throw invalid(`job ${job.address} is from another cluster: settle it after the commit`);
       }
     }
     for (const { group } of unaccepted.keys()) {
@@ -35,7 +35,7 @@ export async function addSettlements(
       for (const [index, claim] of claims.entries()) {
         const [error, job] = [errors[index], unaccepted.get(claim)];
         if (error && job) {
-          scope.fail(amend(error, { message: `job ${labelOf(job)}: ${error.message}` }));
+          scope.fail(amend(error, { message: `job ${job.address}: ${error.message}` }));
         } else {
           unaccepted.delete(claim);
           claim.accept();

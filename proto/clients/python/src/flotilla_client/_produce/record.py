@@ -38,6 +38,7 @@ class Prepared:
         delay: Duration | None,
         ttl: Duration | None,
         timestamp_ms: int | None,
+        expire_after: Duration | None = None,
     ) -> None:
         self.wire = wire = pb.Record()
         self.timestamp = now = int(1000 * _clock.time())
@@ -60,10 +61,13 @@ class Prepared:
             self.timestamp = _check.integer("timestamp_ms", timestamp_ms, 1, _TIMESTAMP_MAX)
         if delay is not None:
             wire.deliver_at_ms = now + math.ceil(1000 * _check.seconds("delay", delay, 0, _DELAY_MAX))
-        if ttl is not None:
-            wire.expire_at_ms = now + math.ceil(1000 * _check.seconds("ttl", ttl, high=_DELAY_MAX))
+        if ttl is not None and expire_after is not None:
+            raise _check.invalid("ttl", ttl, "None, because it is another name for expire_after")
+        if (expiry := expire_after if ttl is None else ttl) is not None:
+            option = "expire_after" if ttl is None else "ttl"
+            wire.expire_at_ms = now + math.ceil(1000 * _check.seconds(option, expiry, high=_DELAY_MAX))
             if wire.expire_at_ms <= wire.deliver_at_ms:
-                raise _check.invalid("ttl", ttl, f"more than the delay of {delay}, because both start now")
+                raise _check.invalid(option, expiry, f"more than the delay of {delay}, because both start now")
         if _tracing.has_context() or headers is not None or routing_key is not None:
             content += self._add_headers([] if headers is None else header_pairs(headers), routing_key, RECORD_MAX - content)
         if content > _LARGE_RECORD_MAX:
@@ -103,7 +107,9 @@ def drop_injected(records: Iterable[Prepared]) -> bool:
 
 def prepare(record: NewRecord | Data) -> Prepared:
     new = record if isinstance(record, NewRecord) else NewRecord(record)
-    return Prepared(new.value, new.key, new.headers, new.message_id, new.routing_key, new.delay, new.ttl, new.timestamp_ms)
+    return Prepared(
+        new.value, new.key, new.headers, new.message_id, new.routing_key, new.delay, new.ttl, new.timestamp_ms, new.expire_after
+    )
 
 
 def header_pairs(headers: Headers) -> list[tuple[str, bytes]]:

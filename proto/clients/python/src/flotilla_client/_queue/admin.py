@@ -1,12 +1,13 @@
 """The policy, depth and lag of groups. Runs on the I/O thread."""
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.field_mask_pb2 import FieldMask
 
-from .. import _check
+from .. import _check, _topics
 from .._errors import InvalidArgumentError, NotFoundError, UnavailableError
 from .._net import status
 from .._net.retry import Backoff
@@ -15,21 +16,29 @@ from .._proto import groups_pb2
 from .._proto import queue_pb2 as pb
 from .._runtime import log
 from .._session import Session
-from .._types import QueueDepth, QueueGroup, TopicPartition
+from .._types import QueueDepth, QueueGroup, Rate, TopicPartition
 from .leases import LEASE_MAX
 
 # On the wire, 0 means no jitter instead of the default.
 _DEFAULT_JITTER = 0.2
 _ORDERS = {"none": pb.QueuePolicy.ORDER_NONE, "key": pb.QueuePolicy.ORDER_KEY}
+_GROUP_FIELDS = ("max_rate", "canary_percent", "priority_by", "fair_by", "max_in_flight_per_tenant")
 _STATES = ("available", "acquired", "delayed", "blocked", "archiving", "in_transaction")
 
 
-async def configure(session: Session, topics: list[str], name: str, options: QueueGroupOptions) -> QueueGroup:
+async def configure(session: Session, topics: list[str], name: str | None, options: QueueGroupOptions) -> QueueGroup:
     _check.keywords(options, QueueGroupOptions)
-    group = groups_pb2.Group(group_id=_check.group(name), group_type=groups_pb2.GROUP_TYPE_QUEUE, topics=topics)
-    try:
-        group.queue_policy.CopyFrom(_as_queue(await _get(session, name)).queue_policy)
-    except NotFoundError:
+    name = _check.queue_group(name, topics)
+    return await update(session, update_request(await find(session, name), topics, name, options))
+
+
+def update_request(
+    existing: groups_pb2.Group | None, topics: list[str], name: str, options: QueueGroupOptions
+) -> groups_pb2.UpdateGroupRequest:
+    group = groups_pb2.Group(group_id=name, group_type=groups_pb2.GROUP_TYPE_QUEUE, topics=topics)
+    if existing:
+        group.queue_policy.CopyFrom(existing.queue_policy)
+    else:
         group.queue_policy.backoff.jitter = _DEFAULT_JITTER
     _apply(group.queue_policy, options)
     mask = FieldMask(paths=["queue_policy"])
@@ -41,9 +50,19 @@ async def configure(session: Session, topics: list[str], name: str, options: Que
     group.fair_by = _check.optional_text("fair_by", options.get("fair_by")) or ""
     if (limit := options.get("max_in_flight_per_tenant")) is not None:
         group.max_in_flight_per_tenant = _check.integer("max_in_flight_per_tenant", limit, 1, 10_000)
-    mask.paths.extend(field for field in ("priority_by", "fair_by", "max_in_flight_per_tenant") if field in options)
+    if (rate := options.get("max_rate")) is not None:
+        if not isinstance(rate, tuple | list) or len(rate) != 2:
+            raise _check.wrong_type("max_rate", rate, "(records, period), such as (100, 60) for 100 in 60 seconds")
+        group.max_rate.records = _check.integer("the records of max_rate", rate[0], 1, 10**9)
+        group.max_rate.period.FromMilliseconds(round(1000 * _check.seconds("the period of max_rate", rate[1], high=_check.DAY)))
+    if (percent := options.get("canary_percent")) is not None:
+        group.canary_percent = _check.number("canary_percent", percent, 0, 100)
+    mask.paths.extend(field for field in _GROUP_FIELDS if field in options)
     _add_settings(group, mask, options.get("settings", {}))
-    request = groups_pb2.UpdateGroupRequest(group=group, update_mask=mask)
+    return groups_pb2.UpdateGroupRequest(group=group, update_mask=mask)
+
+
+async def update(session: Session, request: groups_pb2.UpdateGroupRequest) -> QueueGroup:
     updated = await session.transport.call_any("Groups/UpdateGroup", request, groups_pb2.Group)
     for warning in updated.warnings:
         log.warning("%s", warning.message)
@@ -54,16 +73,40 @@ async def describe(session: Session, name: str) -> QueueGroup:
     return _from_wire(_as_queue(await _get(session, name)))
 
 
-async def depth(session: Session, topic: str, group: str) -> QueueDepth:
+async def find(session: Session, name: str) -> groups_pb2.Group | None:
+    try:
+        return _as_queue(await _get(session, name))
+    except NotFoundError:
+        return None
+
+
+def warn_of_differences(existing: groups_pb2.Group, requested: groups_pb2.Group, options: QueueGroupOptions) -> None:
+    actual, wanted = _from_wire(existing), _from_wire(requested)
+    values = {option: (getattr(actual, option), getattr(wanted, option)) for option in options if option != "settings"}
+    if _without_spacing(actual.filter) == _without_spacing(wanted.filter):
+        values.pop("filter", None)
+    for name, value in options.get("settings", {}).items():
+        if _option_of(name) not in options:
+            values[f"settings.{name}"] = actual.settings.get(name), value
+    _topics.warn_of_differences(f"queue {actual.name}", values, "configure_queue_group")
+
+
+async def depth(session: Session, topic: str | None, group: str | None) -> QueueDepth:
     """The node would count all records as available for a group that does not exist."""
-    _check.name("topic", topic)
+    if group is None:
+        topic, group = None, topic
+    if group is None:
+        raise TypeError("queue_depth requires the name of a queue or of a queue group")
+    if topic is not None:
+        _check.name("topic", topic)
     _as_queue(await _get(session, group))
     return await count_jobs(session, topic, group)
 
 
-async def count_jobs(session: Session, topic: str, group: str) -> QueueDepth:
+async def count_jobs(session: Session, topic: str | None, group: str) -> QueueDepth:
     request = pb.StatsRequest(group_id=group, topic=topic)
-    await session.routes.lookup(topic)
+    if topic:
+        await session.routes.lookup(topic)
     backoff = Backoff(f"read the depth of group {group}", session.transport.settings.timeout)
     while True:
         partitions = (await session.transport.call_any("Queue/Stats", request, pb.StatsResponse)).partitions
@@ -128,10 +171,19 @@ def _add_settings(group: groups_pb2.Group, mask: FieldMask, settings: Mapping[st
         raise _check.wrong_type("settings", settings, 'a mapping such as {"hold_retention": "false"}')
     own_arguments = set(mask.paths) - {"queue_policy"}
     for name, value in settings.items():
-        if _check.text("the name of a setting", name) not in own_arguments:
+        if _option_of(_check.text("the name of a setting", name)) not in own_arguments:
             mask.paths.append(f"queue_settings.{name}")
             if value is not None:
                 group.queue_settings[name] = _check.text(f"setting {name}", value)
+
+
+def _without_spacing(expression: str | None) -> str:
+    """Nodes reformat a filter."""
+    return re.sub(r'("(?:\\.|[^"\\])*")|\s', r"\1", expression or "")
+
+
+def _option_of(setting: str) -> str:
+    return "canary_percent" if setting == "canary" else setting
 
 
 def _from_wire(group: groups_pb2.Group) -> QueueGroup:
@@ -153,6 +205,8 @@ def _from_wire(group: groups_pb2.Group) -> QueueGroup:
         priority_by=group.priority_by or None,
         fair_by=group.fair_by or None,
         max_in_flight_per_tenant=group.max_in_flight_per_tenant or None,
+        max_rate=Rate(group.max_rate.records, _seconds(group.max_rate.period)) if group.HasField("max_rate") else None,
+        canary_percent=group.canary_percent if group.HasField("canary_percent") else None,
         settings=dict(group.queue_settings),
     )
 

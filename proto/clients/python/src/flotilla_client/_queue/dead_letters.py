@@ -19,9 +19,11 @@ _OFFSETS_PER_REQUEST = 1000
 _CAUSES = {number: name.removeprefix("CAUSE_") for name, number in pb.DeadLetter.Cause.items()}
 
 
-async def list_all(session: Session, topic: str, group: str, expression: str | None, limit: int) -> list[DeadLetter]:
+async def list_all(session: Session, topic: str, group: str | None, expression: str | None, limit: int) -> list[DeadLetter]:
     request = pb.ListDeadLettersRequest(
-        group_id=_check.group(group), topic=_check.name("topic", topic), filter=_check.optional_text("filter", expression)
+        group_id=_check.queue_group(group, [topic]),
+        topic=_check.name("topic", topic),
+        filter=_check.optional_text("filter", expression),
     )
     _check.integer("limit", limit, 1)
     await session.routes.lookup(topic)
@@ -36,14 +38,20 @@ async def list_all(session: Session, topic: str, group: str, expression: str | N
 
 
 async def replay(
-    session: Session, topic: str, group: str, letters: Selection, expression: str | None, republish: bool, rate: int | None
+    session: Session,
+    topic: str,
+    group: str | None,
+    letters: Selection,
+    expression: str | None,
+    republish: bool,
+    rate: int | None,
 ) -> int:
     request = pb.ReplayDeadLettersRequest(records_per_second=0 if rate is None else _check.integer("rate", rate, 1, 10**9))
     request.mode = request.MODE_REPUBLISH if _check.flag("republish", republish) else request.MODE_REDELIVER
     return await _apply(session, "Queue/ReplayDeadLetters", request, topic, group, letters, expression)
 
 
-async def purge(session: Session, topic: str, group: str, letters: Selection, expression: str | None) -> int:
+async def purge(session: Session, topic: str, group: str | None, letters: Selection, expression: str | None) -> int:
     return await _apply(session, "Queue/PurgeDeadLetters", pb.PurgeDeadLettersRequest(), topic, group, letters, expression)
 
 
@@ -55,16 +63,16 @@ def snapshot(letters: Selection) -> Selection:
 
 
 async def _apply(
-    session: Session, method: str, request: _Request, topic: str, group: str, letters: Selection, expression: str | None
+    session: Session, method: str, request: _Request, topic: str, group: str | None, letters: Selection, expression: str | None
 ) -> int:
-    request.topic, request.group_id = _check.name("topic", topic), _check.group(group)
+    request.topic, request.group_id = _check.name("topic", topic), _check.queue_group(group, [topic])
     request.filter = _check.optional_text("filter", expression) or ""
     # On the wire, no offsets select all dead letters, so an empty list must send no request.
     parts: list[list[int]] = [[]]
     if letters is not None:
         if expression:
             raise _check.invalid("filter", expression, "None, because letters is set")
-        offsets = sorted({_stored_offset(letter, topic, group) for letter in letters})
+        offsets = sorted({_stored_offset(letter, topic, request.group_id) for letter in letters})
         parts = [offsets[start : start + _OFFSETS_PER_REQUEST] for start in range(0, len(offsets), _OFFSETS_PER_REQUEST)]
     await session.routes.lookup(topic)
     total = pb.DeadLetterProgress()
@@ -119,4 +127,5 @@ def _from_wire(wire: pb.DeadLetter) -> DeadLetter:
         attempts=wire.delivery_count,
         dead_lettered_at=wire.dead_lettered.ToDatetime(UTC),
         stored_offset=wire.stored_offset,
+        stack=wire.stack or None,
     )

@@ -9,6 +9,7 @@ from .._runtime import log
 from .._types import Job
 from .leases import ACK, Settlement, failure, release
 from .outcomes import Reject, Release, Retry
+from .stack import stack_of
 
 Handler = Callable[[Job], object]
 
@@ -22,9 +23,9 @@ async def handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
             except Release as released:
                 return release(released.delay)
     except Reject as reject:
-        return failure(SettleRequest.OUTCOME_REJECT, str(reject))
+        return failure(SettleRequest.OUTCOME_REJECT, str(reject), stack=stack_of(reject))
     except Retry as retry:
-        return failure(SettleRequest.OUTCOME_RETRY, str(retry), retry.delay)
+        return failure(SettleRequest.OUTCOME_RETRY, str(retry), retry.delay, stack_of(retry))
     except NotAwaitedError:
         raise
     except Exception as error:
@@ -33,10 +34,8 @@ async def handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
 
 
 def fail_attempt(job: Job, error: BaseException) -> Settlement:
-    log.error(
-        "the handler failed for %s/%d@%d in attempt %d", job.topic, job.partition, job.offset, job.attempt, exc_info=error
-    )
-    return failure(SettleRequest.OUTCOME_RETRY, f"{type(error).__name__}: {error}")
+    log.error("the handler failed for %s in attempt %d", job.address, job.attempt, exc_info=error)
+    return failure(SettleRequest.OUTCOME_RETRY, f"{type(error).__name__}: {error}", stack=stack_of(error))
 
 
 async def _call(mode: Mode, handler: Handler, job: Job) -> None:

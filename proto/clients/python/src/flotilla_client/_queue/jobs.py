@@ -1,5 +1,6 @@
-"""Gets, lists, cancels and reschedules jobs. The coroutines run on the I/O thread."""
+"""Gets, lists, retries, cancels and reschedules jobs. The coroutines run on the I/O thread."""
 
+import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import get_args
@@ -8,14 +9,16 @@ from .. import _check
 from .._errors import InvalidArgumentError, UnsupportedError
 from .._proto import queue_pb2 as pb
 from .._session import Session
-from .._types import Cancellation, Data, Duration, JobPosition, JobState, JobStatus, Receipt, Record, Rescheduling
+from .._types import Cancellation, Data, DeadLetter, Duration, JobPosition, JobState, JobStatus, Receipt, Record, Rescheduling
 
 _POSITIONS_MAX = 10_000
+_ADDRESS = re.compile(r"([^/]+)/([0-9]{1,19})@([0-9]{1,19})")
 _STATES: dict[int, JobState] = {pb.Job.State.Value(f"STATE_{name.upper()}"): name for name in get_args(JobState)}
 _CANCEL_COUNTS = ("cancelled", "leased", "pending_commit", "replayed", "archiving")
 
 
 def select(
+    topic: str,
     key: Data | None,
     message_id: str | None,
     expression: str | None,
@@ -38,30 +41,46 @@ def select(
         selector.filter.expression = _check.text("filter", expression)
     if positions is None:
         return selector
-    if not isinstance(positions, Iterable):
-        raise _check.wrong_type("positions", positions, "a list of receipts or of (partition, offset)")
-    selector.positions.extend(map(_position, positions))
+    if isinstance(positions, str) or not isinstance(positions, Iterable):
+        raise _check.wrong_type("positions", positions, "a list of addresses, of receipts or of (partition, offset)")
+    selector.positions.extend(_position(topic, position) for position in positions)
     return selector if _check.integer("the number of positions", len(selector.positions), 0, _POSITIONS_MAX) else None
 
 
-async def get(session: Session, topic: str, group: str, position: JobPosition) -> JobStatus:
-    wire = _position(position)
+async def get(session: Session, topic: str, group: str | None, position: JobPosition) -> JobStatus:
+    wire = _position(topic, position)
     request = pb.GetJobRequest(
-        group_id=_check.group(group), topic=_check.name("topic", topic), partition=wire.partition, offset=wire.offset
+        group_id=_check.queue_group(group, [topic]),
+        topic=_check.name("topic", topic),
+        partition=wire.partition,
+        offset=wire.offset,
     )
     await session.routes.lookup(topic)
     return _from_wire(await session.transport.call_any("Queue/GetJob", request, pb.Job))
 
 
+async def retry(session: Session, topic: str, group: str | None, position: JobPosition) -> JobState:
+    wire = _position(topic, position)
+    request = pb.RetryJobRequest(
+        group_id=_check.queue_group(group, [topic]),
+        topic=_check.name("topic", topic),
+        partition=wire.partition,
+        offset=wire.offset,
+    )
+    await session.routes.lookup(topic)
+    response = await session.transport.call_any("Queue/RetryJob", request, pb.RetryJobResponse, idempotent=False)
+    return _STATES.get(response.previous_state, "unspecified")
+
+
 class Pages:
     def __init__(
-        self, topic: str, group: str, selector: pb.JobSelector | None, states: Iterable[JobState] | None, page_size: int
+        self, topic: str, group: str | None, selector: pb.JobSelector | None, states: Iterable[JobState] | None, page_size: int
     ) -> None:
         if states is not None and (isinstance(states, str) or not isinstance(states, Iterable)):
             raise _check.wrong_type("states", states, 'a list such as ["waiting", "running"]')
         names = [name for number, name in _STATES.items() if number]
         self._request = pb.ListJobsRequest(
-            group_id=_check.group(group),
+            group_id=_check.queue_group(group, [topic]),
             topic=_check.name("topic", topic),
             selector=selector if selector and selector.ListFields() else None,
             states=[f"STATE_{_check.choice('a state', state, *names).upper()}" for state in states or ()],
@@ -77,11 +96,11 @@ class Pages:
 
 
 async def cancel(
-    session: Session, topic: str, group: str, selector: pb.JobSelector | None, revoke_leases: bool, dry_run: bool
+    session: Session, topic: str, group: str | None, selector: pb.JobSelector | None, revoke_leases: bool, dry_run: bool
 ) -> Cancellation:
     request = pb.CancelRequest(
         topic=_check.name("topic", topic),
-        group_id=_check.group(group),
+        group_id=_check.queue_group(group, [topic]),
         revoke_leases=_check.flag("revoke_leases", revoke_leases),
         validate_only=_check.flag("dry_run", dry_run),
         **{field.name: value for field, value in (selector.ListFields() if selector else ())},
@@ -102,7 +121,7 @@ async def cancel(
 async def reschedule(
     session: Session,
     topic: str,
-    group: str,
+    group: str | None,
     selector: pb.JobSelector | None,
     due: datetime | None,
     delay: Duration | None,
@@ -111,7 +130,7 @@ async def reschedule(
 ) -> Rescheduling:
     request = pb.RescheduleRequest(
         topic=_check.name("topic", topic),
-        group_id=_check.group(group),
+        group_id=_check.queue_group(group, [topic]),
         selector=selector,
         revoke_leases=_check.flag("revoke_leases", revoke_leases),
         validate_only=_check.flag("dry_run", dry_run),
@@ -131,13 +150,18 @@ async def reschedule(
     return Rescheduling(rescheduled=rescheduled, leased=leased)
 
 
-def _position(position: JobPosition) -> pb.CancelRequest.Position:
-    if isinstance(position, Receipt | Record | JobStatus):
-        position = position.partition, position.offset
+def _position(topic: str, position: JobPosition) -> pb.CancelRequest.Position:
+    if isinstance(position, str):
+        if not (match := _ADDRESS.fullmatch(position)) or match[1] != topic:
+            raise _check.invalid("the address", position, f"{topic}/PARTITION@OFFSET, such as '{topic}/0@3'")
+        position = int(match[2]), int(match[3])
+    elif isinstance(position, Receipt | Record | JobStatus | DeadLetter):
+        job = position.record if isinstance(position, DeadLetter) else position
+        position = job.partition, job.offset
     try:
         partition, offset = position
     except (TypeError, ValueError):
-        raise _check.wrong_type("position", position, "a receipt, a job or (partition, offset)") from None
+        raise _check.wrong_type("position", position, "a receipt, a job, an address or (partition, offset)") from None
     return pb.CancelRequest.Position(
         partition=_check.integer("partition", partition, 0, 9999), offset=_check.integer("offset", offset, 0)
     )
@@ -151,6 +175,7 @@ def _from_wire(wire: pb.Job) -> JobStatus:
         state=_STATES.get(wire.state, "unspecified"),
         attempts=wire.attempts,
         last_error=wire.last_error or None,
+        stack=wire.stack or None,
         worker=wire.worker or None,
         due=wire.due.ToDatetime(UTC) if wire.HasField("due") else None,
         lease_expires=wire.lease_expires.ToDatetime(UTC) if wire.HasField("lease_expires") else None,

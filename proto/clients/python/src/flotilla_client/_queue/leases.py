@@ -22,6 +22,8 @@ _EXTEND = Settlement(outcome=pb.SettleRequest.OUTCOME_EXTEND)
 DEFAULT_LEASE = 30.0
 LEASE_MAX = 12 * 3600
 _REASON_MAX = 1000
+# A dead letter keeps this many bytes of the reason and the stack.
+_FAILURE_MAX = 1024
 _SETTLE_TIMEOUT = 60
 _SETTLEMENTS_PER_REQUEST = 1000
 
@@ -234,13 +236,18 @@ class Leases:
             self.report(lease.job, error)
 
 
-def failure(outcome: pb.SettleRequest.Outcome, reason: str, delay: float | None = None) -> Settlement:
+def failure(outcome: pb.SettleRequest.Outcome, reason: str, delay: float | None = None, stack: str = "") -> Settlement:
     if not isinstance(reason, str):
         raise _check.wrong_type("reason", reason, "a string")
-    settlement = Settlement(outcome=outcome, reason=reason.encode(errors="replace")[:_REASON_MAX].decode(errors="ignore"))
+    reason = _truncate(reason, _REASON_MAX)
+    settlement = Settlement(outcome=outcome, reason=reason, stack=_truncate(stack, _FAILURE_MAX - len(reason.encode())))
     if delay is not None:
         settlement.delay.FromMilliseconds(round(1000 * delay))
     return settlement
+
+
+def _truncate(text: str, size: int) -> str:
+    return text.encode(errors="replace")[:size].decode(errors="ignore")
 
 
 def retry(reason: str, delay: Duration | None) -> Settlement:
@@ -265,7 +272,7 @@ def job_list(jobs: Jobs) -> list[Job]:
 
 
 def describe(job: Job) -> str:
-    return f"job {job.topic}/{job.partition}@{job.offset}"
+    return f"job {job.address}"
 
 
 def not_held(job: Job) -> FlotillaError:

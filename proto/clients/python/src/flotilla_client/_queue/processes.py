@@ -67,7 +67,7 @@ class HandlerProcess:
         if self._result or self._is_killed:
             return self._result or RELEASE
         reason = f"the handler process {self._ending}"
-        log.error("%s for %s/%d@%d in attempt %d", reason, job.topic, job.partition, job.offset, job.attempt)
+        log.error("%s for %s in attempt %d", reason, job.address, job.attempt)
         return failure(SettleRequest.OUTCOME_RETRY, reason)
 
     def stop(self) -> None:

@@ -63,11 +63,11 @@ class _Inbox(Dispatcher):
 class ReceiverCore(Resource):
     kind = "receiver"
 
-    def __init__(self, session: Session, topics: str | Iterable[str], group: str, options: ReceiverOptions) -> None:
+    def __init__(self, session: Session, topics: str | Iterable[str], group: str | None, options: ReceiverOptions) -> None:
         super().__init__(session)
         _check.keywords(options, ReceiverOptions)
         self._topics = _check.topics(topics)
-        self._inbox = _Inbox(session, group, options, lambda *_: None, self._fail)
+        self._inbox = _Inbox(session, _check.queue_group(group, self._topics), options, lambda *_: None, self._fail)
         self._inbox.extends_leases = _check.flag("auto_extend", options.get("auto_extend", True))
         self._barrier = CommitBarrier(session.outcomes, self._topics)
         self._failure: BaseException | None = None

@@ -38,7 +38,7 @@ class WorkerCore(Resource):
         self,
         session: Session,
         topics: str | Iterable[str],
-        group: str,
+        group: str | None,
         handler: Callable[[Job], object],
         options: WorkerOptions,
     ) -> None:
@@ -46,6 +46,7 @@ class WorkerCore(Resource):
         _check.keywords(options, WorkerOptions)
         self._mode = session.mode
         self._topics = _check.topics(topics)
+        group = _check.queue_group(group, self._topics)
         self._handler = handler
         self._mode.check_callback("handler", handler, "job")
         self._on_settled = options.get("on_settled")
@@ -289,7 +290,7 @@ class WorkerCore(Resource):
             self._settled.append((job, error))
             self._changed.notify()
         elif error:
-            log.warning("could not confirm the settlement of %s/%d@%d: %s", job.topic, job.partition, job.offset, error)
+            log.warning("could not confirm the settlement of %s: %s", job.address, error)
 
     def _fail(self, error: BaseException) -> None:
         self._failure = self._failure or error

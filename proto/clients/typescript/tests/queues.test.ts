@@ -1,0 +1,174 @@
+// The short path of a queue, against one real node.
+
+import assert from "node:assert/strict";
+import { resolve } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import type { Client, Job, Queue, QueueOptions, QueueOverview } from "../src/index.js";
+import { createJob, startServer, type TestServer } from "../src/testing.js";
+import { setUp } from "./fake.js";
+
+const skip = !process.env.FLOTILLA_BIN && "FLOTILLA_BIN is not set";
+const program = resolve(process.env.FLOTILLA_BIN ?? "", "plain/flotilla-server");
+
+test("a value that is not JSON is reported with its address", () => {
+  assert.deepEqual(createJob('\ufeff{"a":1}').json(), { a: 1 });
+  for (const value of ["hello", "", null, Buffer.from([0x22, 0xff, 0x22])]) {
+    assert.throws(() => createJob(value).json(), { name: "InvalidArgumentError", message: /test\/0@0 is not JSON: ./ });
+  }
+});
+
+test("invalid arguments of a queue report the value and the remedy", async (t) => {
+  const { client } = await setUp(t);
+  const queue = client.queue("t");
+  const handler = () => undefined;
+  const cases: [() => unknown, RegExp][] = [
+    [() => client.queue("a b"), /'a b'.*249/],
+    [() => queue.create({ maxRetries: 3 } as QueueOptions), /maxRetries.*maxDeliveries/],
+    [() => queue.create({ backoffMs: 2, backoffMaxMs: 1 }), /at least the backoffMs/],
+    [() => queue.send(undefined), /type undefined/],
+    [() => queue.send(Buffer.from("a")), /Uint8Array.*with a producer/],
+    [() => queue.send({ id: 1n }), /BigInt/],
+    [() => queue.send(1, { delayMs: 5, expireAfterMs: 5 }), /expireAfterMs 5.*more than/],
+    [() => client.producer().send("t", "", { ttlMs: 5, expireAfterMs: 5 }), /only one/],
+    [() => queue.job("0:3"), /'0:3'.*"t\/0@3"/],
+    [() => queue.job("t/0@9223372036854775808"), /2\^63/],
+    [() => queue.retry("other/0@3"), /'other\/0@3'.*"t\/0@3"/],
+    [() => queue.pause({ durationMs: 0 }), /1000 to/],
+    [() => queue.work(handler, { group: "g" } as object), /without group/],
+    [() => client.work(["t", "u"], { handler }), /there are 2 topics/],
+    [() => client.configureQueueGroup(["t", "u"]), /there are 2 topics/],
+  ];
+  for (const [call, message] of cases) {
+    await assert.rejects(Promise.resolve().then(call), { name: "InvalidArgumentError", message });
+  }
+});
+
+describe("a queue", { skip }, () => {
+  let server: TestServer;
+  let client: Client;
+  const warnings: string[] = [];
+  before(async () => {
+    server = await startServer({ program });
+    client = await server.connect({ logger: { warn: (message) => warnings.push(message) } });
+  });
+  after(() => server.stop());
+
+  async function overviewWhen(queue: Queue, isCurrent: (overview: QueueOverview) => boolean): Promise<QueueOverview> {
+    for (;;) {
+      const overview = await queue.overview();
+      if (isCurrent(overview)) return overview;
+      await setTimeout(20);
+    }
+  }
+
+  test("a failed job is found and retried", async () => {
+    const queue = client.queue("emails");
+    const value = { name: "Zoë", tags: [1, null] };
+    await queue.create({ partitions: 1, maxDeliveries: 1 });
+    const address = await queue.send(value);
+    assert.equal(address, "emails/0@0");
+    function greet(): never {
+      throw new RangeError("no user");
+    }
+    await queue.work(greet, { untilEmpty: true });
+    const job = await queue.job(address);
+    const [letter] = await client.listDeadLetters("emails");
+    assert.deepEqual([job.address, job.state, job.lastError], [address, "dead", "RangeError: no user"]);
+    assert.match(job.stack ?? "", /^tests\/queues\.test\.js:\d+ in \S*greet[^\n]*$/);
+    assert.deepEqual([letter?.address, letter?.stack, letter?.json()], [address, job.stack, value]);
+    const overview = await overviewWhen(queue, ({ dead }) => dead === 1);
+    assert.deepEqual(overview, { ...overview, state: "failing", topics: ["emails"], lastError: job.lastError });
+    assert((await client.listQueues()).some(({ name }) => name === "emails"));
+    assert.equal(await queue.retry(address), "dead");
+    const seen: unknown[] = [];
+    await queue.work((job: Job) => seen.push([job.address, job.attempt, job.json()]), { untilEmpty: true });
+    assert.deepEqual(seen, [[address, 1, value]]);
+    await assert.rejects(queue.retry(address), { name: "InvalidArgumentError" });
+    assert.deepEqual((await queue.delete()).deletedTopics.toSorted(), ["emails", "emails.emails.dlq"]);
+    await queue.create({ partitions: 1 });
+    assert.equal(await queue.send(value), address);
+  });
+
+  test("pausing, purging and deleting affect one group", async () => {
+    const queue = client.queue("shared");
+    await queue.create({ partitions: 3, backoffMs: 300_000 });
+    await client.configureQueueGroup("shared", { group: "audit" });
+    const addresses = [await queue.send("retrying")];
+    const receiver = client.receiver("shared");
+    for (const job of await receiver.receive()) await job.retry();
+    await receiver.close();
+    addresses.push(await queue.send("delayed", { delayMs: 3_600_000, expireAfterMs: 7_200_000 }));
+    await queue.pause();
+    addresses.push(await queue.send("waiting", { key: "k" }));
+    const states = await Promise.all(addresses.map(async (address) => (await queue.job(address)).state));
+    assert.deepEqual(states, ["retrying", "delayed", "waiting"]);
+    const overview = await overviewWhen(queue, ({ depth }) => depth === 3);
+    assert.deepEqual(overview, { ...overview, state: "paused", retrying: 1, delayed: 1, waiting: 1 });
+    assert.equal(overview.pausedUntil?.getUTCFullYear(), 9999);
+    await queue.pause({ durationMs: 3_600_000 });
+    const leftMs = Number((await queue.overview()).pausedUntil) - Date.now();
+    assert(leftMs > 0 && leftMs <= 3_600_000);
+    await queue.resume();
+    assert.equal((await queue.overview()).pausedUntil, null);
+    assert.equal((await client.cancelJobs("shared", { positions: addresses, dryRun: true })).cancelled, 3);
+    await queue.purge();
+    assert.deepEqual([await queue.depth(), (await client.queueDepth("audit")).depth], [0, 3]);
+    assert("shared" in (await queue.delete()).keptTopics);
+    assert.equal((await client.queueDepth("audit")).depth, 3);
+    for (const call of ["overview", "depth", "pause", "resume", "purge", "delete"] as const) {
+      await assert.rejects(queue[call](), { name: "NotFoundError" });
+    }
+    assert.deepEqual(await queue.delete({ missingOk: true }), { deletedTopics: [], keptTopics: {} });
+  });
+
+  test("creating it again changes nothing and logs each difference", async () => {
+    const values: { [K in keyof QueueOptions]: [declared: QueueOptions[K], other: QueueOptions[K]] } = {
+      partitions: [2, 3],
+      retentionMs: [86_400_000, null],
+      leaseMs: [60_000, 61_000],
+      maxDeliveries: [3, 9],
+      maxInFlight: [100, 200],
+      order: ["none", "key"],
+      backoffMs: [0, 2000],
+      backoffMaxMs: [20_000, 30_000],
+      backoffMultiplier: [1.5, 1.75],
+      backoffJitter: [0, 0.5],
+      deadLetterTopic: [null, "dead"],
+      deadLetterCopyValue: [true, false],
+      filter: ['key=="a b"', 'key=="ab"'],
+      maxRate: [{ records: 100, periodMs: 60_000 }, null],
+      canaryPercent: [12.5, null],
+      priorityBy: ["header:priority", null],
+      fairBy: ["key", "header:tenant"],
+      maxInFlightPerTenant: [2, 3],
+      settings: [{ max_releases: "50" }, { max_releases: "5" }],
+    };
+    const entries = Object.entries(values) as [string, [unknown, unknown]][];
+    const declared = Object.fromEntries(entries.map(([name, [value]]) => [name, value]));
+    const queue = client.queue("declared");
+    const read = () => Promise.all([client.describeTopic("declared"), client.describeQueueGroup("declared")]);
+    await queue.create(declared);
+    const created = await read();
+    warnings.length = 0;
+    await queue.create(declared);
+    assert.deepEqual(warnings.splice(0), []);
+    for (const [name, [, other]] of entries) {
+      await queue.create({ ...declared, [name]: other });
+      const text = warnings.splice(0).join();
+      assert(text.includes(`declared already exists and was not changed: ${name}`), name);
+      assert.equal(text.split(" instead of ").length, 2);
+    }
+    assert.deepEqual(await read(), created);
+  });
+
+  test("both names of the expiry apply", async () => {
+    const queue = client.queue("expiring");
+    await queue.create({ partitions: 1 });
+    await queue.send("job", { expireAfterMs: 1 });
+    await client.producer().send("expiring", "record", { ttlMs: 1 });
+    await queue.work(() => undefined, { untilEmpty: true });
+    const causes = (await client.listDeadLetters("expiring")).map(({ cause }) => cause);
+    assert.deepEqual(causes, ["EXPIRED", "EXPIRED"]);
+  });
+});
