@@ -56,7 +56,7 @@ test("an invalid argument fails with its value and the remedy", async (t) => {
     [client, "work", ["t", { ...worker, breaker: 5 }], /breaker 5: pass false, or an object/],
     [client, "work", ["t", { ...worker, breaker: { failures: 0 } }], /failures 0.*1 to 1000000/],
     [client, "consumer", ["t", { group: "g", transactional: true, autoCommit: true }], /remove autoCommit/],
-    [client, "receiver", ["t"], /such as { group }/],
+    [client, "receiver", ["t", "g"], /such as { group, leaseMs }/],
     [client.receiver("t", { group: "g" }), "receive", [{ maxJobs: 1001 }], /1001.*1 to 1000/],
     [client, "configureQueueGroup", ["t", { group: "g", maxDeliveries: 0 }], /maxDeliveries 0.*1 to 1000/],
     [client, "configureQueueGroup", ["t", { group: "g", maxRate: 5 }], /maxRate 5.*records, periodMs/],

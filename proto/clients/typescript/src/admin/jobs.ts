@@ -279,11 +279,9 @@ function fromWire(wire: WireJob): JobStatus {
     topic: wire.topic,
     partition: wire.partition,
     offset: wire.offset,
-    address: addressOf(wire),
     state: stateFromWire(wire.state),
     attempts: wire.attempts,
     lastError: wire.lastError || null,
-    stack: wire.stack || null,
     worker: wire.worker || null,
     due: date(wire.due),
     leaseExpires: date(wire.leaseExpires),
@@ -292,5 +290,7 @@ function fromWire(wire: WireJob): JobStatus {
     messageId: wire.messageId || null,
     traceId: wire.traceId || null,
     enqueued: date(wire.enqueued),
+    address: addressOf(wire),
+    stack: wire.stack || null,
   });
 }
