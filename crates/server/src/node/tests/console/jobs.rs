@@ -46,7 +46,10 @@ async fn jobs_are_listed_selected_rescheduled_and_cancelled() {
     let all = format!("{JOBS}&state=all");
     let links = admin.get(&all).await.links();
     assert!(links.contains(&"/console/queues/job?group=workers&job=jobs%2F0%402".to_owned()));
-    admin.get(links.iter().find(|link| link.contains("from=")).unwrap()).await.expect(200, "jobs/0@100 Waiting");
+    admin
+        .get(links.iter().find(|link| link.contains("from=")).unwrap())
+        .await
+        .expect(200, "jobs/0@100 Waiting");
 
     for (action, offset, result, state) in [
         ("reschedule", "0:4", "Rescheduled 1 job", "jobs/0@4 Delayed"),
