@@ -71,12 +71,21 @@ async fn a_file_that_cannot_be_applied_changes_nothing() {
         let token = node.run(&format!("token create {principal}"), "").succeeded().out;
         std::fs::write(node.1.path().join(principal), token).unwrap();
     }
+    node.run("topic create read", "").succeeded();
+    node.run("produce read", "record\n").succeeded();
+    node.run("consume read -g analytics -n 1", "").succeeded();
     let before = node.run("export", "").succeeded().out;
     // Each file first declares a valid change.
     for (rest, flags, expected) in [
         ("topics: {no: {partitions: 2}}", "", "cannot decrease"),
         ("topics: {a: {replication_factor: 3}}", "", "exceeds the number of nodes"),
         ("topics: {}", " --prune --yes", "would delete topic emails"),
+        (
+            "topics: {c: {cleanup: compact}}\nqueues: {a: {dead_letter_topic: c}}",
+            "",
+            "cannot store dead letters",
+        ),
+        ("queues: {}\nschedules: {}\ntopics: {}", " --prune --yes", "which consumer group analytics uses"),
         ("queues: {a: {topics: [b]}}", "", "topic b does not exist"),
         ("queues: {a: {}}\nschedules: {s: {topic: a, cron: '0 24 * * *'}}", "", "at position 3"),
         ("schemas: {total: {versions: [{format: avro, definition: '\"int\"'}]}}", "", "not full compatible"),

@@ -1,6 +1,6 @@
 //! `flotilla catalog`: topics with their owners, schemas and readers.
 
-mod collect;
+pub(crate) mod collect;
 #[cfg(test)]
 mod tests;
 

@@ -23,6 +23,7 @@ pub(crate) const GROUP: &str = "group";
 pub(crate) const LIST: &str = "/console/groups";
 pub(crate) const QUEUES: &str = "/console/queues";
 pub(crate) const EDIT: &str = "/console/queues/edit";
+pub(crate) const DELETE_QUEUE: &str = "/console/queues/delete";
 pub(crate) const JOB: &str = "/console/queues/job";
 pub(crate) const RETRY: &str = "/console/queues/retry";
 /// The parameter with a job's address.
@@ -228,6 +229,7 @@ impl Header<'_> {
                 a.button href=(url(CANCEL, group)) { "Cancel jobs" }
             }
             @for (label, path, permission) in ACTIONS {
+                @let (label, path) = if self.is_queue && path == DELETE { ("Delete queue", DELETE_QUEUE) } else { (label, path) };
                 @if may(request, permission, group) { a.button href=(url(path, group)) { (label) } }
             }
         };

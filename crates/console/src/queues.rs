@@ -1,7 +1,8 @@
-//! Queues: their list, the first tab of a queue group, the page of a job, and the actions that create, edit and retry.
+//! Queues: their list, the first tab of a queue group, the page of a job, and the actions that create, edit, delete and retry.
 
 mod canary;
 mod create;
+mod delete;
 mod depth;
 mod edit;
 mod fields;
@@ -31,6 +32,8 @@ pub(crate) const SECTION: Section = Section {
         Route::action::<create::Create>(),
         Route::form::<edit::Edit>(),
         Route::action::<edit::Edit>(),
+        Route::form::<delete::Delete>(),
+        Route::action::<delete::Delete>(),
         Route::form::<retry::Retry>(),
         Route::action::<retry::Retry>(),
     ],

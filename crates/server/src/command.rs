@@ -12,7 +12,6 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use flotilla_broker::store::Identity;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{ClusterId, IS_OPTIMIZED, LevelRange};
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -263,7 +262,7 @@ fn settings(arguments: &Arguments) -> Result<(Config, Option<PathBuf>), LoadErro
             temporary = Some(directory.clone());
         }
         // A program that reads the log may wait for one of its lines.
-        if std::io::stderr().is_terminal() && config.log.level == Config::default().log.level {
+        if output::is_interactive() && config.log.level == Config::default().log.level {
             "warn".clone_into(&mut config.log.level);
         }
         config = config.dev(directory);
@@ -372,7 +371,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
 fn announce(node: &Node, scheme: &str, config: &Config) {
     let addresses = &node.addresses;
     let kafka = addresses.kafka.map(|at| format!("  kafka    {at}\n")).unwrap_or_default();
-    let note = |text| if std::io::stdout().is_terminal() { text } else { "" };
+    let note = |text| if output::is_interactive() { text } else { "" };
     let (probes, api) = (note("  (metrics and probes)"), note("  (HTTP API and schema registry)"));
     let web = addresses.web.map(|at| format!("  web      {scheme}://{at}{api}\n")).unwrap_or_default();
     let console = addresses.web.filter(|_| config.listen.console);

@@ -61,6 +61,12 @@ pub(crate) fn priority_prefix(level: Level) -> &'static str {
     }
 }
 
+/// Whether a person reads the output, rather than a program.
+pub(crate) fn is_interactive() -> bool {
+    use std::io::IsTerminal;
+    io::stdout().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Buffers a line of plain text for stderr, in order with the log.
 pub(crate) fn diagnostic(line: &str) {
     push(format!("{line}\n").into_bytes());

@@ -80,4 +80,5 @@ pub(super) const OPERATIONS: &[&[super::gate::probe::Declaration]] = &[
     traces::OPERATIONS,
     transactions::OPERATIONS,
     warnings::OPERATIONS,
+    whole_queues::OPERATIONS,
 ];

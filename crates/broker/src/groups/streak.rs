@@ -8,7 +8,7 @@ const FAILURES: usize = 3;
 /// Older results do not count.
 const WINDOW_MS: i64 = 3_600_000;
 
-/// Of one partition under its current leader, or of several. A time of 0 means never.
+/// Of one partition, or of several. A time of 0 means never.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Streak {
     /// The last acknowledgement.

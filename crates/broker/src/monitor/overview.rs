@@ -153,25 +153,23 @@ impl Monitor {
 
     async fn overview_report(&self, request: GetQueueOverviews) -> OverviewReport {
         let (routes, mut report) = (self.routes(), OverviewReport::default());
-        let topics = topics_by_id(&routes);
+        let (topics, now) = (topics_by_id(&routes), self.clock.wall());
         for (index, (group, id)) in request.queues.iter().enumerate() {
             let mut part = Part::default();
             for shard in topics.get(id).map(|topic| self.led_partitions(topic)).unwrap_or_default() {
                 let (jobs, depth) = self.queues.jobs_here(&shard, group).await;
                 let status = self.queues.status_here(&shard, group, &depth);
-                part.add(Part {
-                    partitions: 1,
-                    status,
-                    jobs,
-                    oldest_age: depth.oldest_age,
-                    ..Part::default()
-                });
+                let has_failed = status.streak.is_failing(now);
+                // The results below have a later time, if this node has any.
+                let last_error = has_failed.then(|| (0, self.queues.last_error_here(&shard, group)));
+                let oldest_age = depth.oldest_age;
+                part.add(Part { partitions: 1, status, jobs, oldest_age, last_error, ..Part::default() });
             }
             if let Some(results) = self.queues.local.results.find(group, *id) {
                 let results = results.lock();
                 results.steps(request.first).for_each(|(_, step)| part.recent.add(step));
                 let last = results.errors().map(|(last, _)| last).max_by_key(|last| last.at);
-                part.last_error = last.map(|last| (last.at, last.error.clone()));
+                part.last_error = last.map(|last| (last.at, last.error.clone())).or(part.last_error);
             }
             if part != Part::default() {
                 report.queues.push((index, part));

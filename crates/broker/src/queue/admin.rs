@@ -4,6 +4,7 @@ mod explain;
 pub(crate) mod groups;
 pub(crate) mod jobs;
 pub(crate) mod list;
+mod overview;
 pub(crate) mod repartition;
 pub(crate) mod seek;
 pub(crate) mod stats;

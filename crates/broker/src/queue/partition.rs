@@ -1,6 +1,6 @@
 //! The leader's state of one queue group in one partition, and the proposals that change the replicated state.
 
-mod attempts;
+pub(super) mod attempts;
 pub(super) mod backlog;
 pub(super) mod counters;
 pub(super) mod history;
@@ -435,7 +435,12 @@ impl QueuePartition {
             }
         }
         drop(history);
-        self.record_attempts(settlements, settled, now);
+        self.attempts.lock().record(
+            (&mut self.env.results.lock(), self.place.partition),
+            settlements,
+            settled,
+            now,
+        );
         let (mut behind, mut pending) = (Vec::new(), Vec::new());
         let mut table = self.table.lock();
         self.count_outcomes(&table, settlements, settled, now);

@@ -124,7 +124,7 @@ impl Definitions {
         if let Some(section) = &self.topics {
             let implied: Vec<&str> = implying().map(|queue| queue.name.as_str()).collect();
             let users = queues.iter().flat_map(Queue::uses).chain(scheduled).collect();
-            topics::prune(state, section, (&implied, &users), &mut plan)?;
+            topics::prune(admin, state, section, (&implied, users), &mut plan).await?;
         }
         if let Some(section) = &self.schemas {
             schemas::prune(state, section, &topics, &mut plan)?;

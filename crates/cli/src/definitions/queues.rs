@@ -14,6 +14,9 @@ use flotilla_types::queue_settings::Setting;
 use flotilla_types::{Reason, TopicName, dead_letter, name};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The name of `max_attempts` in the API.
+const MAX_DELIVERIES: &str = "max_deliveries";
+
 #[derive(Clone)]
 pub(super) struct Queue {
     pub at: NodeId,
@@ -32,7 +35,10 @@ impl Queue {
         name::check_id(&name).map_err(|why| invalid(at, format!("queue {name:?}: {why}")))?;
         let keys =
             Field::all().map(|field| field.name_and_default().0).chain(Setting::all().map(|info| info.name));
-        let object = Object::new(&entry.value, &["topics"].into_iter().chain(keys).collect::<Vec<_>>())?;
+        let object = Object::new(
+            &entry.value,
+            &["topics", MAX_DELIVERIES].into_iter().chain(keys).collect::<Vec<_>>(),
+        )?;
         let implies_topic = object.node("topics").is_none();
         let mut topics: BTreeSet<String> = implies_topic.then(|| name.clone()).into_iter().collect();
         for topic in object.list("topics")? {
@@ -45,6 +51,13 @@ impl Queue {
             ));
         }
         let (mut policy, mut settings) = (QueuePolicy::default(), BTreeMap::new());
+        if object.node(MAX_DELIVERIES).and(object.node("max_attempts")).is_some() {
+            return Err(invalid(
+                at,
+                format!("queue {name}: set only one of max_attempts and {MAX_DELIVERIES}"),
+            ));
+        }
+        object.optional(MAX_DELIVERIES, |text| Field::MaxDeliveries.set(&mut policy, text))?;
         for field in Field::all() {
             object.optional(field.name_and_default().0, |text| field.set(&mut policy, text))?;
         }
@@ -98,6 +111,15 @@ impl Queue {
     }
 
     fn check_topics(&self, topics: &Topics) -> Result<()> {
+        let letters =
+            self.policy.dead_letter_topic.as_ref().filter(|_| !self.settings.contains_key("dead_letters"));
+        if let Some(name) =
+            letters.filter(|name| topics.get(*name).is_some_and(|topic| topic.settings.is_compacted()))
+        {
+            let why =
+                format!("queue {}: topic {name} is compacted, so it cannot store dead letters", self.name);
+            return Err(invalid(self.at, why));
+        }
         for name in &self.topics {
             let why = match topics.get(name) {
                 None => "does not exist; declare it under `topics`",

@@ -215,18 +215,30 @@ async fn plan_update(
 }
 
 /// `users` has each topic that remains in use, with the object that uses it. `implied` are the topics that a queue declares.
-pub(super) fn prune(
+pub(super) async fn prune(
+    admin: &Admin,
     state: &State,
     section: &Section<Topic>,
-    (implied, users): (&[&str], &BTreeMap<String, String>),
+    (implied, mut users): (&[&str], BTreeMap<String, String>),
     plan: &mut Plan,
 ) -> Result<()> {
+    if plan.prunes {
+        // A file does not declare consumer groups.
+        let consumers = crate::catalog::collect::consumers(admin).await.map_err(refused(section.at))?;
+        users.extend(
+            consumers
+                .into_iter()
+                .map(|(topic, reader)| (topic, format!("consumer group {}", reader.group_id))),
+        );
+    }
     for (name, _) in user_topics(state) {
         let is_declared =
             implied.contains(&name.as_str()) || section.items.iter().any(|topic| topic.name == *name);
         if !is_declared && plan.deletes("topic", name) {
             if let Some(user) = users.get(name) {
-                let why = format!("--prune would delete topic {name}, which {user} uses; declare the topic");
+                let why = format!(
+                    "--prune would delete topic {name}, which {user} uses; declare the topic, or delete that first"
+                );
                 return Err(invalid(section.at, why));
             }
             plan.steps.push((section.at, Step::DeleteTopic(name.clone())));

@@ -50,7 +50,7 @@ pub struct PurgeArguments {
 pub struct DeleteArguments {
     #[command(flatten)]
     queue: GroupArgs,
-    /// Delete the queue although it has workers or running jobs
+    /// Delete the queue even if it has workers or running jobs, or its topic has schedules
     #[arg(long)]
     force: bool,
     /// Do not prompt for confirmation

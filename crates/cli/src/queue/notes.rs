@@ -28,11 +28,15 @@ pub(super) fn retry_window(policy: &QueuePolicy) -> Option<String> {
 }
 
 pub(super) fn attempts(policy: &QueuePolicy, settings: &QueueSettings) -> Option<String> {
+    let backoff = if policy.max_deliveries? > 1 {
+        format!(" and about {} of backoff", retry_window(policy)?)
+    } else {
+        String::new()
+    };
     Some(format!(
-        "a job that keeps failing is {} after {} and about {} of backoff; to outlast a longer outage, increase --max-attempts or --backoff",
+        "a job that keeps failing is {} after {}{backoff}; to outlast a longer outage, increase --max-attempts or --backoff",
         if discards(policy, settings) { "discarded" } else { "dead-lettered" },
         counted(policy.max_deliveries?, "attempt"),
-        retry_window(policy)?,
     ))
 }
 

@@ -9754,7 +9754,7 @@ pub struct ListQueuesResponse {
     pub next_page_token: ::prost::alloc::string::String,
 }
 /// A queue group, in the topics that the caller may describe. The leaders keep the results of attempts
-/// in memory for an hour, so a restart removes those of a node.
+/// in memory for an hour, so a restart removes a node's share of the rates.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueOverview {
     #[prost(string, tag = "1")]
@@ -9819,7 +9819,7 @@ pub mod queue_overview {
     #[repr(i32)]
     pub enum State {
         Unspecified = 0,
-        /// It has no workers.
+        /// It has no workers, and none has requested jobs in the last 10 seconds.
         Idle = 1,
         Active = 2,
         Paused = 3,
@@ -9857,7 +9857,8 @@ pub mod queue_overview {
 pub struct DeleteQueueRequest {
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// If true, the call succeeds although the group has workers or running jobs.
+    /// If true, the call succeeds although the group has workers or running jobs, or a deleted topic
+    /// has schedules.
     #[prost(bool, tag = "2")]
     pub force: bool,
     /// If true, nothing is deleted, and the response describes what would be.
@@ -12599,7 +12600,7 @@ pub mod explain_group_response {
         /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
         /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED, CANARY,
         /// UNACKNOWLEDGED, MAX_BACKLOG, ARCHIVING, RESTORING, TENANT_LIMIT, TENANT_FAILING, ISOLATED,
-        /// LOG_ORDER or SCHEDULE_FAILING.
+        /// LOG_ORDER, SCHEDULE_FAILING or FAILING.
         #[prost(string, tag = "3")]
         pub cause: ::prost::alloc::string::String,
         /// A human-readable description that identifies the member, key hash, transactional ID or

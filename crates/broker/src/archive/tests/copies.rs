@@ -222,7 +222,7 @@ async fn every_copy_has_the_rules_of_its_source() {
             ),
             ("schedule", schedule.spec.value.is_some(), is_reader),
             ("trace", reveals(&broker.local_trace(caller, trace)), is_reader),
-            ("group", reveals(&broker.get_queue_group(caller, group).await), false),
+            ("group", reveals(&broker.get_queue_group(caller, group).await), is_reader),
             ("events", reveals(&events), false),
             ("health", reveals(&broker.health(caller).await), false),
             ("restore", broker.restore_topic(caller, &restore_as("orders.old")).await.is_ok(), false),

@@ -128,6 +128,7 @@ async fn a_planned_failover_loses_nothing_and_continues_the_offsets() {
 #[tokio::test(start_paused = true)]
 async fn a_successor_accepts_the_cursors_of_its_predecessor_and_keeps_it_retired() {
     let site = Site::start_with(3, TopicSettings::default(), |_| {}).await;
+    site.flush().await;
     site.write(1).await;
     let (cursor, old) = (read_after(&site, "").await.unwrap().cursor, directory(&site));
     site.write(1).await;

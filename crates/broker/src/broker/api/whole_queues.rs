@@ -8,11 +8,13 @@ use crate::forward::RequestError;
 use crate::monitor::overview::{Selected, topics_by_id};
 use crate::monitor::{NODE_TIMEOUT, QueueOverviews, QueueResults};
 use crate::queue::{Error, JobState, Policy, dead_letter_topic};
+use crate::schedules::SchedulePage;
 use flotilla_machine::controller::Controller;
 use flotilla_machine::queue::Refusal;
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    FeatureLevel, GroupId, Offset, PartitionId, Permission, Reason, Resource, TopicId, TopicName, dead_letter,
+    Failure, FeatureLevel, GroupId, Offset, PartitionId, Permission, Reason, Resource, TopicId, TopicName,
+    dead_letter,
 };
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -110,6 +112,7 @@ impl Broker {
         let (deleted, kept) = Box::pin(self.plan_deletion(context, id)).await?;
         if !force {
             self.queues.require_unused(context, id).await?;
+            Box::pin(self.require_no_schedule(&deleted)).await?;
         }
         if !validate_only {
             // The group is last, so an interrupted deletion can be repeated, and a worker cannot create it again.
@@ -158,6 +161,22 @@ impl Broker {
         Ok(visible.take(limit).map(select).collect())
     }
 
+    /// A schedule is deleted with its topic.
+    async fn require_no_schedule(&self, topics: &[(TopicName, TopicId)]) -> Result<(), Error> {
+        for (name, _) in topics {
+            let page = SchedulePage { topic: Some(name), limit: Some(1), ..SchedulePage::default() };
+            let found = self.scheduler.list(page, |_: &TopicName| true).await;
+            if let Some(schedule) = found.map_err(|error| Error::remote(error.describe()))?.first() {
+                let message = format!(
+                    "schedule {} would be deleted with topic {name}; delete the schedule first, or force the deletion",
+                    schedule.spec.name
+                );
+                return Err(Error::remote(Failure::new(Reason::InvalidArgument, message)));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the topics to delete, and the reasons to keep the others that the caller may describe.
     async fn plan_deletion(
         &self,
@@ -172,7 +191,8 @@ impl Broker {
         let record = self.core.queue_record(id);
         let sources = self.queues.topics_of(&record);
         if sources.is_empty() {
-            return Err(Refusal::UnknownGroup(id.clone()).into());
+            let failure = Error::from(Refusal::UnknownGroup(id.clone())).describe();
+            return Err(Error::remote(Failure { message: format!("queue {id} does not exist"), ..failure }));
         }
         let consumers = self.monitor.consumer_readers().await;
         if consumers.is_partial {
@@ -212,6 +232,9 @@ impl Broker {
                 _ if !is_own => "the cluster did not create it for this queue".to_owned(),
                 _ if !self.needs_to_delete(context, &name).into_iter().all(may) => {
                     "you may not delete it".to_owned()
+                }
+                _ if name.as_str() != id.as_str() && self.queues.has_foreign_letters(route, id).await? => {
+                    "it has dead letters of another group".to_owned()
                 }
                 _ => {
                     deleted.push((name, route.id));

@@ -285,6 +285,7 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<queue::delivery::isolation::GetLoad>(queues).await;
     table.one_node::<queue::share::departure::EndLeases>(queues).await;
     table.one_node::<queue::admin::list::GetUsed>(queues).await;
+    table.one_node::<queue::admin::list::GetWorkers>(queues).await;
     table.one_node::<queue::delivery::priorities::GetPriorities>(queues).await;
     table.row(queues, sample::<queue::manager::legacy::changes::Configure>(), &QUEUE).await;
     table.row(queues, sample::<queue::manager::policy::GetPolicy>(), &QUEUE).await;
@@ -325,6 +326,8 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<crate::monitor::transactions::GetTransactionReport>(&broker.monitor).await;
     table.one_node::<crate::monitor::lag::GetLagReport>(&broker.monitor).await;
     table.one_node::<crate::monitor::queues::GetQueueReport>(&broker.monitor).await;
+    table.one_node::<crate::monitor::overview::GetQueueOverviews>(&broker.monitor).await;
+    table.one_node::<crate::monitor::results::GetQueueResults>(&broker.monitor).await;
     table.one_node::<crate::monitor::traces::FindAppend>(&broker.monitor).await;
     table.one_node::<crate::monitor::traces::GetSpans>(&broker.monitor).await;
     table.one_node::<crate::monitor::traces::ListTraces>(&broker.monitor).await;

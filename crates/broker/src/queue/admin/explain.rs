@@ -34,11 +34,10 @@ impl QueueGroup {
             );
             whole.push((cause::RESTORING, detail, None));
         }
-        whole.extend(self.of_failures(now));
         if !has_workers {
             whole.push((cause::NO_MEMBERS, "the group has no workers".to_owned(), None));
         }
-        whole.extend(self.of_rate().into_iter().chain(self.of_canary()));
+        whole.extend(self.of_rate().into_iter().chain(self.of_canary()).chain(self.of_failures(now)));
         let mut findings: Vec<Finding> = whole.into_iter().map(|reason| finding(None, reason)).collect();
         for stats in &self.partitions {
             let reasons = match &stats.summary {

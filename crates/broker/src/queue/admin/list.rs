@@ -205,7 +205,7 @@ impl QueueManager {
     pub(crate) fn status_here(&self, shard: &Shard, group: &GroupId, depth: &Depth) -> GroupStatus {
         let (served, now) = (self.local.find(&(shard.id(), group.clone())), self.clock.wall());
         let workers = served.as_ref().map_or(0, |queue| queue.table.lock().workers() as u64);
-        let streak = served.as_ref().map(|queue| queue.attempts.lock().streak).unwrap_or_default();
+        let streak = self.attempts_here(shard, group).streak;
         let is_used = depth.acquired > 0 || served.is_some_and(|queue| queue.is_polled());
         let paused_until = read_queue(shard, group, |queue| queue.paused_until(now)).flatten();
         GroupStatus::of_queue(workers, is_used, paused_until.is_some(), streak)

@@ -236,7 +236,7 @@ impl QueueManager {
             let now = self.clock.wall();
             let (is_throttled, limiter_error) =
                 served.as_ref().map(|queue| queue.throttling()).unwrap_or_default();
-            let attempts = served.as_ref().map(|queue| queue.attempts.lock().clone()).unwrap_or_default();
+            let attempts = self.attempts_here(shard, group);
             summaries.push(QueueSummary {
                 retrying: self.retrying_here(shard, group),
                 streak: attempts.streak,

@@ -13,7 +13,7 @@ use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::read_queue;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::{PARTITION, check_group, letters_group, topic_of};
-use crate::routes::RouteError;
+use crate::routes::{RouteError, TopicRoute};
 use flotilla_machine::queue::{Cause, Policy};
 use flotilla_types::{
     GroupId, Offset, PartitionId, Permission, Resource, ShardId, TimestampMs, TopicName, limits,
@@ -169,6 +169,21 @@ impl QueueManager {
             return Err(Error::Read(self.memory.exhausted().into()));
         }
         Ok(page)
+    }
+
+    /// Whether a dead-letter topic has letters of other groups, whose policy has named it earlier.
+    pub(crate) async fn has_foreign_letters(&self, topic: &TopicRoute, own: &GroupId) -> Result<bool, Error> {
+        let Some(placed) = topic.partitions.first() else { return Ok(false) };
+        let mut next = Some(Offset(0));
+        while let Some(from) = next {
+            let list = ListLetters { from, page_size: PAGE_MAX, ..ListLetters::default() };
+            let page = self.call(GetLetters { shard: placed.shard, list }).await?;
+            if page.letters.iter().any(|letter| letter.group != *own) {
+                return Ok(true);
+            }
+            next = page.next;
+        }
+        Ok(false)
     }
 
     /// The partition that stores a group's dead letters from a topic, or `None` if there have never been any.

@@ -34,6 +34,7 @@ impl QueueManager {
         let started = self.clock.monotonic();
         loop {
             let state = self.get_job(context, group, topic, position).await?.state;
+            self.recheck(context)?;
             let is_retried = match state {
                 JobState::Waiting => true,
                 JobState::Delayed | JobState::Retrying => {

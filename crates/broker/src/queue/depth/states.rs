@@ -1,9 +1,6 @@
 //! The unsettled jobs by their [state](crate::queue::JobState).
 
 use super::Depth;
-use crate::queue::QueueManager;
-use flotilla_raft::Shard;
-use flotilla_types::GroupId;
 use serde::{Deserialize, Serialize};
 
 /// The number of jobs in each state.
@@ -53,26 +50,5 @@ impl JobCounts {
         self.retrying += other.retrying;
         self.uncommitted += other.uncommitted;
         self.dying += other.dying;
-    }
-}
-
-impl QueueManager {
-    /// The second argument of [`JobCounts::new`].
-    pub(in crate::queue) fn retrying_here(&self, shard: &Shard, group: &GroupId) -> (u64, u64) {
-        let now = self.clock.wall();
-        let retrying = shard.read(|state| {
-            let partition = state.partition()?;
-            Some(partition.queues().get(group)?.retrying(partition.log_time().max(now)))
-        });
-        retrying.map_or((0, 0), |retrying| (retrying.in_backoff, retrying.due))
-    }
-
-    /// The jobs of a group in a partition that this node leads, and its depth.
-    pub(crate) async fn jobs_here(&self, shard: &Shard, group: &GroupId) -> (JobCounts, Depth) {
-        let depth = match self.depth_here(shard, group).await {
-            Some(depth) => depth,
-            None => self.depth_of_log(shard).await,
-        };
-        (JobCounts::new(&depth, self.retrying_here(shard, group)), depth)
     }
 }

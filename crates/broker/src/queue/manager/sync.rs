@@ -126,6 +126,7 @@ impl QueueManager {
         let record = self.queue_record(group);
         let (place, shard) = self.confirmed_place(id).await?;
         if record.detaching.contains(&place.topic_id) {
+            self.local.results.remove(group, place.topic_id);
             return self.delete_queue_here(id, group.clone()).await;
         }
         let Some(start_after) = record.topics.get(&place.topic_id) else {

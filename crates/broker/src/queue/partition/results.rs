@@ -61,10 +61,14 @@ pub struct FailedAttempt {
     pub error: String,
 }
 
+pub(super) fn headline(reason: &str) -> String {
+    let line = stack::split(reason).0.trim_start().lines().next().unwrap_or_default();
+    line[..line.floor_char_boundary(HEADLINE_BYTES)].to_owned()
+}
+
 impl FailedAttempt {
     pub(super) fn new(at: TimestampMs, partition: PartitionId, offset: Offset, reason: &str) -> Self {
-        let line = stack::split(reason).0.trim_start().lines().next().unwrap_or_default();
-        Self { at, partition, offset, error: line[..line.floor_char_boundary(HEADLINE_BYTES)].to_owned() }
+        Self { at, partition, offset, error: headline(reason) }
     }
 
     /// Equal for errors that differ only in words with digits, such as IDs and times.
@@ -154,6 +158,11 @@ impl ResultTable {
 
     pub fn find(&self, group: &GroupId, topic: TopicId) -> Option<SharedResults> {
         self.0.lock().get(&(group.clone(), topic)).cloned()
+    }
+
+    /// Keeps a later group of the same name from inheriting the results.
+    pub(in crate::queue) fn remove(&self, group: &GroupId, topic: TopicId) {
+        self.0.lock().remove(&(group.clone(), topic));
     }
 
     /// Removes old steps, and the entries that no partition uses if they are empty or their group is gone.

@@ -130,6 +130,7 @@ async fn deleting_a_queue_keeps_the_topics_that_another_group_uses() {
         ("consumer", &[LETTERS], Some(("orders", "group workers uses it"))),
         ("hidden", &[LETTERS], Some(("orders", "another group uses it"))),
         ("letters", &["orders"], Some((LETTERS, "group workers uses it"))),
+        ("earlier letters", &["orders"], Some((LETTERS, "it has dead letters of another group"))),
         ("denied", &[], Some(("orders", "you may not delete it"))),
     ] {
         let node = node_with(&["a"]).await;
@@ -148,6 +149,13 @@ async fn deleting_a_queue_keeps_the_topics_that_another_group_uses() {
         match other {
             "queue" | "hidden" => drop(create(&group(), "orders", Policy::default()).await),
             "letters" => drop(create(&group(), LETTERS, Policy::default()).await),
+            "earlier letters" => {
+                let shared = Policy { dead_letter_topic: TopicName::new(LETTERS).ok(), ..Policy::default() };
+                create(&group(), "orders", shared).await;
+                assert_eq!(settle(broker, says(&take(broker, 1).await[0], Outcome::Reject)).await, None);
+                until("its dead letter", async || overview(broker, &context()).await.dead == 2).await;
+                broker.delete_queue_group(&context(), &group(), true).await.unwrap();
+            }
             "consumer" => assert_eq!(make_consumer_group(broker).await, None),
             _ => {}
         }
@@ -185,4 +193,60 @@ async fn the_list_has_pages() {
         let names: String = page.queues.iter().map(|queue| queue.group.as_str()).collect();
         assert_eq!((names.as_str(), page.next), (expected, next));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_infers_the_state_and_a_new_queue_inherits_nothing() {
+    use Outcome::{Acknowledge, Reject, Retry};
+    for (outcomes, is_failing) in [
+        (&[Reject][..], true),
+        (&[Retry, Retry], true),
+        (&[Acknowledge, Reject, Retry, Reject], true),
+        (&[Acknowledge, Reject], false),
+        (&[Reject, Retry, Reject, Acknowledge], false),
+    ] {
+        let node = node_after(Policy::default(), &[Step::Plain(6)]).await;
+        let broker = &node.broker;
+        for (delivery, outcome) in take(broker, outcomes.len() as u32).await.iter().zip(outcomes) {
+            let (delay, reason) = (Some(Duration::from_hours(2)), ERROR.to_owned());
+            assert_eq!(settle(broker, Settlement { delay, reason, ..says(delivery, *outcome) }).await, None);
+        }
+        sleep(Duration::from_secs(60)).await;
+        for served in broker.queues.local.all() {
+            broker.queues.forget_queue(&served).await;
+        }
+        let queue = overview(broker, &context()).await;
+        assert_eq!(queue.status.is_failing(broker.cluster_time()), is_failing, "{outcomes:?}");
+
+        broker.delete_queue(&context(), &group(), true, false).await.unwrap();
+        configure(broker, Policy::default()).await;
+        let queue = overview(broker, &context()).await;
+        assert_eq!((queue.status.streak.failures, queue.dead, queue.last_error.as_str()), (0, 0, ""));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_is_deleted_with_its_queue_only_by_force() {
+    let (node, own) = (node_with(&[]).await, GroupId::new("orders").unwrap());
+    let update = UpdateQueue {
+        group: own.clone(),
+        topics: vec![topic()],
+        changes: Vec::new(),
+        policy: Policy::default(),
+    };
+    node.broker.update_queue_group(&context(), update).await.unwrap();
+    let spec = crate::schedules::ScheduleSpec {
+        name: "tick".to_owned(),
+        topic: topic(),
+        partition: None,
+        recurrence: crate::schedules::Recurrence::Every(Duration::from_hours(1)),
+        key: None,
+        value: None,
+        headers: Vec::new(),
+        expire_after: None,
+    };
+    node.broker.create_schedule(&crate::testing::administrator(), &spec, false).await.unwrap();
+    let error = node.broker.delete_queue(&context(), &own, false, false).await.unwrap_err();
+    assert!(error.to_string().contains("schedule tick"), "{error}");
+    assert_eq!(node.broker.delete_queue(&context(), &own, true, false).await.unwrap().deleted, [topic()]);
 }

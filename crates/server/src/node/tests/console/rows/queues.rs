@@ -57,6 +57,15 @@ pub(super) const SECTION: Section = Section {
             },
         },
         Row {
+            path: "/console/queues/delete",
+            query: &[("group", "emails")],
+            kind: Kind::Action {
+                acls: &[("delete", "group:emails")],
+                fields: &[("confirm", "emails")],
+                command: "flotilla queue delete emails",
+            },
+        },
+        Row {
             path: "/console/queues/retry",
             query: &[GROUP, ("job", "jobs/0@2")],
             kind: Kind::Action {

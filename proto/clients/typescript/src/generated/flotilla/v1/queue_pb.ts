@@ -1561,7 +1561,7 @@ export const ListQueuesResponseSchema: GenMessage<ListQueuesResponse> = /*@__PUR
 
 /**
  * A queue group, in the topics that the caller may describe. The leaders keep the results of attempts
- * in memory for an hour, so a restart removes those of a node.
+ * in memory for an hour, so a restart removes a node's share of the rates.
  *
  * @generated from message flotilla.v1.QueueOverview
  */
@@ -1690,7 +1690,7 @@ export enum QueueOverview_State {
   UNSPECIFIED = 0,
 
   /**
-   * It has no workers.
+   * It has no workers, and none has requested jobs in the last 10 seconds.
    *
    * @generated from enum value: STATE_IDLE = 1;
    */
@@ -1730,7 +1730,8 @@ export type DeleteQueueRequest = Message<"flotilla.v1.DeleteQueueRequest"> & {
   groupId: string;
 
   /**
-   * If true, the call succeeds although the group has workers or running jobs.
+   * If true, the call succeeds although the group has workers or running jobs, or a deleted topic
+   * has schedules.
    *
    * @generated from field: bool force = 2;
    */

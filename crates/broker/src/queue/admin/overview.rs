@@ -1,0 +1,44 @@
+//! What a partition's leader reports about the jobs and the latest attempts of a group.
+
+use crate::groups::streak::Streak;
+use crate::queue::QueueManager;
+use crate::queue::depth::Depth;
+use crate::queue::depth::states::JobCounts;
+use crate::queue::partition::attempts::Attempts;
+use crate::queue::partition::read_queue;
+use flotilla_raft::Shard;
+use flotilla_types::GroupId;
+
+impl QueueManager {
+    /// The second argument of [`JobCounts::new`].
+    pub(in crate::queue) fn retrying_here(&self, shard: &Shard, group: &GroupId) -> (u64, u64) {
+        let now = self.clock.wall();
+        let retrying = shard.read(|state| {
+            let partition = state.partition()?;
+            Some(partition.queues().get(group)?.retrying(partition.log_time().max(now)))
+        });
+        retrying.map_or((0, 0), |retrying| (retrying.in_backoff, retrying.due))
+    }
+
+    pub(in crate::queue) fn attempts_here(&self, shard: &Shard, group: &GroupId) -> Attempts {
+        let seen = self.local.current(shard.id(), group).map(|queue| queue.attempts.lock().clone());
+        seen.filter(|attempts| attempts.streak != Streak::default()).unwrap_or_else(|| {
+            let (end, now) = (shard.progress().high_watermark, self.clock.wall());
+            read_queue(shard, group, |queue| Attempts::infer(queue, end, now)).unwrap_or_default()
+        })
+    }
+
+    /// The error of the last attempt in a partition that this node leads, if that has failed.
+    pub(crate) fn last_error_here(&self, shard: &Shard, group: &GroupId) -> String {
+        self.attempts_here(shard, group).last_error
+    }
+
+    /// The jobs of a group in a partition that this node leads, and its depth.
+    pub(crate) async fn jobs_here(&self, shard: &Shard, group: &GroupId) -> (JobCounts, Depth) {
+        let depth = match self.depth_here(shard, group).await {
+            Some(depth) => depth,
+            None => self.depth_of_log(shard).await,
+        };
+        (JobCounts::new(&depth, self.retrying_here(shard, group)), depth)
+    }
+}
