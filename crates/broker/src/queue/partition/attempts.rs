@@ -73,7 +73,8 @@ impl Attempts {
         // The time of a retrying job's failure is not stored. It counts until the job's next attempt.
         let with_time = |record| (time_of(record).unwrap_or(now), Some(record));
         let mut failed: Vec<_> = failed.into_iter().filter(is_failure).map(with_time).collect();
-        let unread = if from == Offset(0) { parked.retrying.in_backoff + parked.retrying.due } else { 0 };
+        // The search has passed all parked jobs, or has found no finished one.
+        let unread = parked.retrying.in_backoff + parked.retrying.due;
         failed.extend((0..unread.min(INFERRED_MAX)).map(|_| (now, None)));
         failed.sort_by_key(|(time, _)| *time);
         let mut attempts = Self::default();

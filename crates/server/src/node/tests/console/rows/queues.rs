@@ -1,8 +1,9 @@
 //! The routes of queue groups and dead letters.
 
 use super::{Kind, MARKUP, Pairs, Row, Section, Site};
-use crate::node::tests::console::queue_data::{create, policy, reject};
+use crate::node::tests::console::queue_data::{configure, create, policy, reject};
 use flotilla_broker::testing::record;
+use flotilla_types::GroupId;
 use flotilla_types::record::{add_bytes, add_header, field};
 
 const GROUP: (&str, &str) = ("group", "workers");
@@ -58,11 +59,11 @@ pub(super) const SECTION: Section = Section {
         },
         Row {
             path: "/console/queues/delete",
-            query: &[("group", "emails")],
+            query: &[("group", "old")],
             kind: Kind::Action {
-                acls: &[("delete", "group:emails")],
-                fields: &[("confirm", "emails")],
-                command: "flotilla queue delete emails",
+                acls: &[("delete", "group:old")],
+                fields: &[("confirm", "old")],
+                command: "flotilla queue delete old",
             },
         },
         Row {
@@ -173,6 +174,7 @@ pub(super) const SECTION: Section = Section {
 
 async fn prepare(site: &Site) {
     create(site, policy()).await;
+    configure(site, GroupId::new("old").unwrap(), policy()).await;
     let mut job = record(MARKUP.as_bytes(), None);
     add_bytes(&mut job, field::KEY, MARKUP.as_bytes());
     add_header(&mut job, MARKUP, MARKUP.as_bytes());
