@@ -78,30 +78,32 @@ def at_once(cluster: Cluster, name: str, request: Callable[[], str], expected: s
     assert max(peaks) < MEMORY_BYTES and outcomes.keys() <= expected
 
 
-def compressed_call(address: str, method: str, file: Path) -> str:
+def compressed_call(address: str, method: str, file: Path, message: bytes) -> str:
     """The gRPC status. curl sends a message that was compressed once, which a library would do for each call."""
     command = ["curl", "-sS", "--noproxy", "*", "--http2-prior-knowledge", "-o", "/dev/null", "-D", "-"]
     command += ["-H", "content-type: application/grpc", "-H", "grpc-encoding: gzip"]
     command += ["-X", "POST", "-T", str(file), f"http://{address}/flotilla.v1.{method}"]
     lines = output_of(["sh", "-c", '"$@" 2>&1; true', "sh", *command]).splitlines()
+    if any(line.startswith("curl: (92)") for line in lines):
+        return library_call(address, method, message, grpc.Compression.Gzip)
     codes = [int(line.split(":")[1]) for line in lines if line.startswith("grpc-status:")]
     return next((code.name for code in grpc.StatusCode if [code.value[0]] == codes), " ".join(lines))
 
 
-def plain_call(address: str, method: str, message: bytes) -> str:
-    """The gRPC status. curl would discard one that arrives before the request is sent."""
+def library_call(address: str, method: str, message: bytes, compression: grpc.Compression | None = None) -> str:
+    """The gRPC status. curl discards one that arrives before the request is sent."""
     options = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]
-    with grpc.insecure_channel(address, options) as channel:
+    with grpc.insecure_channel(address, options, compression) as channel:
         return str(channel.unary_unary(f"/flotilla.v1.{method}").future(message, timeout=TIMEOUT_SECONDS).code().name)
 
 
 def grpc_at_once(cluster: Cluster, name: str, method: str, message: bytes, expected: set[str], is_gzip: bool = True) -> None:
     if not is_gzip:
-        at_once(cluster, name, partial(plain_call, cluster.addresses[0], method, message), expected)
+        at_once(cluster, name, partial(library_call, cluster.addresses[0], method, message), expected)
         return
     payload, file = gzip.compress(message, 1), cluster.directory / "request"
     file.write_bytes(b"\1" + len(payload).to_bytes(4) + payload)
-    at_once(cluster, name, partial(compressed_call, cluster.addresses[0], method, file), expected)
+    at_once(cluster, name, partial(compressed_call, cluster.addresses[0], method, file, message), expected)
 
 
 # OVERLOADED, and the codes of requests that timed out or found no leader.

@@ -14,8 +14,8 @@ struct Node(Cluster, TempDir);
 
 impl Node {
     async fn start() -> Self {
-        let token =
-            ended(&mut binaries::command(&binaries::plain().cli), &["token", "generate"], "").succeeded();
+        let words = ["token", "generate"];
+        let token = ended(binaries::command(&binaries::plain().cli).args(words), &words, "").succeeded();
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("admin");
         std::fs::write(&file, token.out).expect("the directory is writable");
