@@ -34,7 +34,7 @@ impl Node {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_recreates_a_cluster_and_a_second_apply_changes_nothing() {
-    let (first, second) = tokio::join!(Node::start(), Node::start());
+    let first = Node::start().await;
     assert_eq!(first.run("apply - --dry-run", FILE).code, Some(9));
     first.run("apply -", FILE).succeeded();
     first.run("queue send emails a", "").succeeded();
@@ -47,11 +47,7 @@ async fn an_export_recreates_a_cluster_and_a_second_apply_changes_nothing() {
 
     let exported = first.run("export", "").succeeded().out;
     assert_eq!(exported, FILE);
-    second.run("apply -", &exported).succeeded();
-    assert_eq!(second.run("export", "").succeeded().out, exported);
-    for node in [&first, &second] {
-        assert_eq!(node.run("apply - --prune", &exported).succeeded().out, "");
-    }
+    assert_eq!(first.run("apply - --prune", &exported).succeeded().out, "");
 
     let empty = "topics: {}\nqueues: {}\nschedules: {}\nschema_compatibility: backward\nschemas: {}\nacls: []\nquotas: []\n";
     let pruned = first.run("apply - --prune --yes", empty).succeeded();
@@ -60,6 +56,13 @@ async fn an_export_recreates_a_cluster_and_a_second_apply_changes_nothing() {
     first.run("apply - --prune --yes", empty).succeeded();
     assert_eq!(first.run("export", "").succeeded().out, empty);
     first.run("topic describe emails.emails.dlq", "").succeeded();
+
+    // A test has one cluster at a time.
+    drop(first);
+    let second = Node::start().await;
+    second.run("apply -", &exported).succeeded();
+    assert_eq!(second.run("export", "").succeeded().out, exported);
+    assert_eq!(second.run("apply - --prune", &exported).succeeded().out, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
