@@ -15,7 +15,7 @@ from typing import Any
 from .backlog import load_grpc, start_clusters
 from .cluster import NODES, Cluster
 from .method import Figures, Options, alternate
-from .processes import TIMEOUT_SECONDS, cpu_seconds
+from .processes import TIMEOUT_SECONDS, cpu_seconds, output_of
 
 IDLE_CLIENTS = 100
 # Longer than the time after which a new shard quiesces.
@@ -97,7 +97,7 @@ def queue_list(options: Options) -> Figures:
 
     def create(cluster: Cluster, number: int) -> None:
         cluster.flotilla("queue", "create", f"queue-{number}", "--partitions", 1)
-        cluster.flotilla("queue", "send", f"queue-{number}", "job")
+        output_of(cluster.command("queue", "send", f"queue-{number}", "job"))
 
     def load_page(cluster: Cluster) -> None:
         with closing(http.client.HTTPConnection(cluster.web[0], timeout=TIMEOUT_SECONDS)) as connection:

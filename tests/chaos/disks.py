@@ -125,7 +125,9 @@ def overload(
 
         def count() -> None:
             stored = cluster.metric("flotilla_produce_bytes_total") / RECORD_BYTES
-            counts.append((time.monotonic(), stored, cluster.metric("flotilla_queue_settlements_total")))
+            # The count of settlements includes releases and repeated acknowledgements.
+            unfinished = cluster.metric("flotilla_queue_depth_records", f'topic="{topic}"')
+            counts.append((time.monotonic(), stored, stored - unfinished))
 
         def observe() -> None:
             count()
