@@ -167,7 +167,7 @@ pub struct Settlement {
     /// Of a release or a retry: not before this has passed. Of an extension: the new lease, from now. Absent = as the
     /// group's policy says.
     pub delay: Option<Duration>,
-    /// For the dead letter, [with its stack](super::stack). Cut after [`REASON_MAX`] bytes.
+    /// For the dead letter, with its stack. Cut after [`REASON_MAX`] bytes.
     pub reason: String,
     /// Of a release: the record was only prefetched or displayed, so the limit of releases does not apply.
     #[serde(default)]
