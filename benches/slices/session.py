@@ -34,8 +34,8 @@ class Session:
     def subjects(self, workload: Workload) -> list[Subject]:
         subjects = []
         for cluster in self.clusters:
-            driver, addresses = ("kafka", cluster.kafka_addresses) if workload.is_kafka else ("flotilla", cluster.addresses)
-            subjects.append(Subject(cluster.build.name, cluster, driver, addresses, self.options))
+            addresses = {"flotilla": cluster.addresses, "kafka": cluster.kafka_addresses, "http": cluster.web}[workload.driver]
+            subjects.append(Subject(cluster.build.name, cluster, workload.driver, addresses, self.options))
         for name in self.peers:
             if (server := self.server) and name in workload.peers:
                 subjects.append(Subject(name, server, server.driver, server.addresses, self.options, PEERS[name].topic_flags))

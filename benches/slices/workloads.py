@@ -24,12 +24,14 @@ Sample = dict[str, float]
 Slices = Iterator[Callable[[], Sample]]
 
 PARTITIONS = 12
+WORKERS = 50
 # Per second. Low enough that requests do not queue for the shared core.
 LATENCY_RATE = 100
 OUTAGE_RATE = 200
 IDLE_PARTITIONS = 100
 PERF_TEST_RECORDS = 100_000
 FILL_SECONDS_MAX = 10
+DEEP_JOBS = 200_000
 # Records in flight to all queues. RabbitMQ is slower with 1,000 to each of 12.
 RABBIT_WINDOW = 2400
 
@@ -75,7 +77,7 @@ class Subject:
     def load(self, partitions: int, **flags: object) -> Iterator[tools.Load]:
         """A probe with a new topic."""
         with self.topic(partitions, flags.get("workers", 0)) as (topic, leaders):
-            if flags.get("mode") == "unbatched" and self.driver in ("flotilla", "nats"):
+            if flags.get("mode") == "unbatched" and "workers" not in flags and self.driver in ("flotilla", "nats"):
                 addresses = {partition: self.addresses[n] for partition, n in enumerate(leaders)}
                 flags |= tools.event_loop(addresses, int(str(flags["producers"])))
             if self.driver == "amqp":
@@ -103,6 +105,9 @@ def _produce(subject: Subject, partitions: int = PARTITIONS, **flags: object) ->
         yield partial(_measure, meter, load, partial(load.produce, seconds=seconds))
 
 
+_single_jobs = partial(_produce, partitions=1, mode="unbatched", producers=WORKERS, workers=WORKERS, held=1)
+
+
 @contextmanager
 def _read(subject: Subject) -> Slices:
     options = subject.options
@@ -118,6 +123,18 @@ def _read(subject: Subject) -> Slices:
         else:
             load.produce(options.read_records, FILL_SECONDS_MAX)
             yield partial(_measure, meter, load, load.read)
+
+
+@contextmanager
+def _drain(subject: Subject) -> Slices:
+    """Each slice fills a new queue before its workers start."""
+    options = subject.options
+
+    def measure() -> Sample:
+        with subject.load(options.partitions or 1, mode="backlog", window=4000, workers=WORKERS) as load:
+            return {"rate": load.produce(options.size(DEEP_JOBS, quick=5000)).rate}
+
+    yield measure
 
 
 @contextmanager
@@ -200,8 +217,8 @@ class Workload:
     # The first one is the default of benches/speed.
     peers: Sequence[str]
     figures: Sequence[str] = ("rate",)
-    # Whether Flotilla's clients use the Kafka protocol.
-    is_kafka: bool = False
+    # The driver of Flotilla's clients.
+    driver: str = "flotilla"
     needs_warm_up: bool = True
     slices_max: int = 1000
     # The share of the comparison's time for each subject.
@@ -222,25 +239,31 @@ WORKLOADS = {
     "produce": Workload("Batched produce", _produce, list(PEERS)),
     "produce-1": Workload("Batched produce to one partition", partial(_produce, partitions=1, window=4000), KAFKA),
     "produce-small": Workload("Batched produce of 100 bytes", partial(_produce, size=100), KAFKA),
-    "kafka-produce": Workload("Batched produce, Kafka client", _produce, KAFKA, is_kafka=True),
-    "perf-test": Workload("`kafka-producer-perf-test`", _perf_test, KAFKA, is_kafka=True, slices_max=6, weight=2),
+    "kafka-produce": Workload("Batched produce, Kafka client", _produce, KAFKA, driver="kafka"),
+    "perf-test": Workload("`kafka-producer-perf-test`", _perf_test, KAFKA, driver="kafka", slices_max=6, weight=2),
     "producers-100": Workload("100 unbatched producers", partial(_produce, mode="unbatched", producers=100), NATS_FIRST),
     "producers-1000": Workload("1,000 unbatched producers", partial(_produce, mode="unbatched", producers=1000), NATS_FIRST),
     "transactions": Workload(
         "Transactions of one record, 30 producers",
         partial(_produce, mode="unbatched", producers=30, transactional=True),
         ("kafka-fsync",),
-        is_kafka=True,
+        driver="kafka",
     ),
     "read": Workload("Catch-up read", _read, SYNCED),
-    "kafka-read": Workload("Catch-up read, Kafka client", _read, ("kafka-fsync",), is_kafka=True),
+    "kafka-read": Workload("Catch-up read, Kafka client", _read, ("kafka-fsync",), driver="kafka"),
     "latency": Workload(
         "Produce latency", partial(_produce, partitions=1, mode="paced", rate=LATENCY_RATE), NATS_FIRST, LATENCY
     ),
-    "queue": Workload("Work queue, 50 workers", partial(_produce, partitions=1, window=4000, workers=50), QUEUES),
+    "queue": Workload("Work queue, 50 workers", partial(_produce, partitions=1, window=4000, workers=WORKERS), QUEUES),
+    "queue-1": Workload(
+        "Work queue, one job per worker", partial(_produce, partitions=1, window=4000, workers=WORKERS, held=1), QUEUES
+    ),
+    "single": Workload("Single jobs, sent and run one at a time", _single_jobs, QUEUES),
+    "single-http": Workload("Single jobs, over HTTP in Flotilla", _single_jobs, QUEUES, driver="http"),
+    "deep": Workload(f"Draining a queue of {DEEP_JOBS:,} jobs", _drain, QUEUES, needs_warm_up=False, slices_max=3, weight=2),
     "delivery": Workload(
         "Latency until a worker has the job",
-        partial(_produce, partitions=1, mode="paced", rate=LATENCY_RATE, workers=50, until="delivery"),
+        partial(_produce, partitions=1, mode="paced", rate=LATENCY_RATE, workers=WORKERS, until="delivery"),
         QUEUES,
         LATENCY,
     ),

@@ -65,8 +65,9 @@ func acknowledgeAll(stream receiveStream, held int, delivered, done func([]byte)
 			}
 			done(unconfirmed[0])
 			unconfirmed = unconfirmed[1:]
-			usedCredit++
 		}
+		// An acknowledged job frees its slot, as in the libraries.
+		usedCredit += len(settle.Settlements)
 		if usedCredit > held/2 {
 			stream.Send(&pb.ReceiveRequest{Request: &pb.ReceiveRequest_Credit{Credit: &pb.Credit{Records: int64(usedCredit)}}})
 			usedCredit = 0

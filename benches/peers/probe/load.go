@@ -75,12 +75,10 @@ func openLoad(driver Driver, records *ledger, verified *audit) func(*slice) {
 		return openLoop(records)
 	}
 	connect := func() Producer {
-		p, err := driver.Producer(*mode == "batched")
+		p, err := driver.Producer(*mode == "batched" || *mode == "backlog")
 		die(err)
 		if *failover {
 			return retrying{p}
-		} else if *workers > 0 {
-			return startWorkers(supporting[Queue](driver), p, verified)
 		}
 		return p
 	}
@@ -91,7 +89,7 @@ func openLoad(driver Driver, records *ledger, verified *audit) func(*slice) {
 		for number := range *producers {
 			sources = append(sources, source{connect(), number % *parts})
 		}
-	case "batched", "paced":
+	case "batched", "paced", "backlog":
 		shared := connect()
 		for part := range *parts {
 			sources = append(sources, source{shared, part})
@@ -101,6 +99,14 @@ func openLoad(driver Driver, records *ledger, verified *audit) func(*slice) {
 		}
 	default:
 		die(fmt.Errorf("unknown mode %q", *mode))
+	}
+	if *mode == "backlog" {
+		return func(s *slice) { runBacklog(s, sources, supporting[Queue](driver), verified) }
+	} else if *workers > 0 {
+		pending := startWorkers(supporting[Queue](driver), verified)
+		for number, from := range sources {
+			sources[number].producer = queueProducer{from.producer, pending}
+		}
 	}
 	// One record per source opens its connection. The groups keep the listeners' backlogs short.
 	for group := range slices.Chunk(sources, 50) {

@@ -204,12 +204,28 @@ func orderedConsumer(ctx context.Context, js jetstream.JetStream, part int, posi
 	}
 }
 
-// Work shares one consumer per stream. Its acknowledgements are concurrent, and the server confirms each.
+// atConsumerLeader returns a stream's shared consumer, on a new connection to the node that leads it.
+func (d *natsDriver) atConsumerLeader(ctx context.Context, part int) (jetstream.Consumer, error) {
+	js := d.connect()
+	defer js.Conn().Close()
+	// An acknowledgement in flight does not delay the worker's next job.
+	config := jetstream.ConsumerConfig{Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: 2 * *workers * *held}
+	consumer, err := js.CreateOrUpdateConsumer(ctx, partName(part), config)
+	if err != nil {
+		return nil, err
+	}
+	var node int
+	if _, err = fmt.Sscanf(consumer.CachedInfo().Cluster.Leader, "n%d", &node); err != nil {
+		return nil, err
+	}
+	return (&natsDriver{d.addresses[node-1 : node]}).connect().Consumer(ctx, partName(part), config.Durable)
+}
+
+// Work sends its acknowledgements concurrently, and the server confirms each.
 func (d *natsDriver) Work(delivered, done func([]byte)) error {
-	js, ctx := d.connect(), context.Background()
-	config := jetstream.ConsumerConfig{Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: *workers * *held}
+	ctx := context.Background()
 	for part := range *parts {
-		consumer, err := js.CreateOrUpdateConsumer(ctx, partName(part), config)
+		consumer, err := d.atConsumerLeader(ctx, part)
 		if err != nil {
 			return err
 		}

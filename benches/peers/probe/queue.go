@@ -2,7 +2,11 @@
 
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"sync"
+	"time"
+)
 
 // A Queue delivers each record to one worker at a time, until one has acknowledged it.
 type Queue interface {
@@ -11,16 +15,26 @@ type Queue interface {
 	Work(delivered, done func(value []byte)) error
 }
 
-// queueProducer delays the completion of each record until the event that -until names.
-type queueProducer struct {
-	Producer
+// pendingJobs has the callback of each job until the event that -until names.
+type pendingJobs struct {
 	verified *audit
 	// By record number. Protected by the audit's lock.
 	waiting map[uint64]func(error)
 }
 
-func startWorkers(queue Queue, producer Producer, verified *audit) Producer {
-	p := &queueProducer{producer, verified, map[uint64]func(error){}}
+// queueProducer leaves the completion of its records to the workers.
+type queueProducer struct {
+	Producer
+	*pendingJobs
+}
+
+func startWorkers(queue Queue, verified *audit) *pendingJobs {
+	p := &pendingJobs{verified, map[uint64]func(error){}}
+	p.start(queue)
+	return p
+}
+
+func (p *pendingJobs) start(queue Queue) {
 	delivered, done := func([]byte) {}, p.complete
 	if *until == "delivery" {
 		delivered, done = done, delivered
@@ -30,17 +44,16 @@ func startWorkers(queue Queue, producer Producer, verified *audit) Producer {
 	for range *workers {
 		die(queue.Work(delivered, done))
 	}
-	return p
 }
 
-func (p *queueProducer) Send(part int, value []byte, done func(error)) {
+func (p queueProducer) Send(part int, value []byte, done func(error)) {
 	p.verified.mu.Lock()
 	p.waiting[numberOf(value)] = done
 	p.verified.mu.Unlock()
 	p.Producer.Send(part, value, die)
 }
 
-func (p *queueProducer) complete(value []byte) {
+func (p *pendingJobs) complete(value []byte) {
 	p.verified.mu.Lock()
 	defer p.verified.mu.Unlock()
 	die(p.verified.add(value))
@@ -48,4 +61,20 @@ func (p *queueProducer) complete(value []byte) {
 		delete(p.waiting, numberOf(value))
 		done(nil)
 	}
+}
+
+// runBacklog stores the slice's records in a new queue. Its time starts with the workers, and ends when the queue is empty.
+func runBacklog(s *slice, sources []source, queue Queue, verified *audit) {
+	runSaturated(newSlice(s.unsent.Load(), time.Until(s.deadline)), sources, *window, verified.ledger)
+	jobs := &pendingJobs{verified, map[uint64]func(error){}}
+	var pending sync.WaitGroup
+	done := func(error) { s.complete(s.started); pending.Done() }
+	for number := range uint64(verified.ledger.issued.Load()) {
+		pending.Add(1)
+		jobs.waiting[number] = done
+	}
+	s.started = time.Now()
+	s.progressed = s.started
+	jobs.start(queue)
+	await(&pending, stallTimeout)
 }
