@@ -92,6 +92,8 @@ async fn a_file_that_cannot_be_applied_changes_nothing() {
         ("queues: {a: {topics: [b]}}", "", "topic b does not exist"),
         ("queues: {a: {}}\nschedules: {s: {topic: a, cron: '0 24 * * *'}}", "", "at position 3"),
         ("schemas: {total: {versions: [{format: avro, definition: '\"int\"'}]}}", "", "not full compatible"),
+        ("schedules:", " --prune --yes", "write `schedules: {}` to delete all"),
+        ("quotas: ~", " --prune --yes", "write `quotas: []` to delete all"),
         ("acls: []", " --prune --yes", "your own admin permission"),
     ] {
         let file = format!("schema_compatibility: full\n{rest}");

@@ -30,7 +30,7 @@ pub async fn cluster(admin: &Caller) {
     crate::operator::audit(admin).await;
     replicas(cluster).await;
     crate::builds::audit(cluster);
-    cluster.count_snapshots();
+    cluster.count_running();
 }
 
 /// Waits until all replicas are equal; says which are not.

@@ -380,7 +380,7 @@ impl Cluster {
         lived.life.end();
         let is_joint = lived.host.shards().iter().any(|shard| shard.membership().is_joint);
         self.trace.sometimes("a node crashed during a joint membership", u64::from(is_joint));
-        self.trace.sometimes("a replica took a snapshot", lived.host.metrics().snapshots_installed.get());
+        self.count_events(&lived.broker, &lived.host);
         self.trace.note(format_args!("node {id} life {number} is over: {end:?}"));
         self.net.stop(id, end == End::Process);
         let keeps = match end {
@@ -545,11 +545,16 @@ impl Cluster {
         true
     }
 
-    /// Counts the snapshots that running nodes took.
-    pub fn count_snapshots(&self) {
-        let taken =
-            |id: &NodeId| self.running(*id).map_or(0, |(_, host)| host.metrics().snapshots_installed.get());
-        self.trace.sometimes("a replica took a snapshot", self.nodes.keys().map(taken).sum());
+    /// Counts the events in the metrics of the running nodes.
+    pub fn count_running(&self) {
+        let running = self.nodes.keys().filter_map(|id| self.running(*id));
+        running.for_each(|(broker, host)| self.count_events(&broker, &host));
+    }
+
+    fn count_events(&self, broker: &Broker, host: &Host) {
+        self.trace.sometimes("a replica took a snapshot", host.metrics().snapshots_installed.get());
+        self.trace.sometimes(crate::jobs::LEASED_AHEAD, broker.metrics().queue_leases_ahead.get());
+        self.trace.sometimes(crate::jobs::UNUSED_AHEAD, broker.metrics().queue_leases_ahead_unused.get());
     }
 
     /// Leaderships so far.

@@ -1,5 +1,6 @@
 //! Jobs with priorities, tenants, keys, delays and transactions, which are extended, snoozed and cancelled under the faults
-//! of the nemesis. Key order excludes a ranking by header, so two groups consume the same topic.
+//! of the nemesis. Key order excludes a ranking by header, so two groups consume the same topic. A third one has only streams,
+//! whose leases are committed ahead, and a filter that comes and goes.
 //!
 //! The groups are created at the latest feature level, where a lease outlives its leader. [`crate::workers`] also runs below it.
 //!
@@ -22,6 +23,7 @@ use crate::{audit, flips, operator};
 use flotilla_broker::queue::{
     Backoff, JobSelection, JobSelector, JobState, ListJobs, Policy, Setting, UpdateQueue,
 };
+use flotilla_filter::Filter;
 use flotilla_types::error::Describe;
 use flotilla_types::{FeatureLevel, GroupId, TopicName};
 use history::{History, Position};
@@ -37,6 +39,11 @@ use workers::Worker;
 /// The events that the seeds of the test must reach together.
 pub const PROBES: &[&str] = &[
     audit::PARKED,
+    LEASED_AHEAD,
+    UNUSED_AHEAD,
+    "jobs: a batch was a duplicate",
+    "jobs: a batch was refused",
+    "jobs: a filter was set",
     "jobs: a job was settled in a transaction",
     "jobs: a job was snoozed",
     "jobs: a lease was extended",
@@ -45,6 +52,9 @@ pub const PROBES: &[&str] = &[
     "jobs: a stream was reopened without its jobs",
     "jobs: a waiting job was cancelled",
 ];
+
+pub const LEASED_AHEAD: &str = "jobs: a lease was committed in the round of its job";
+pub const UNUSED_AHEAD: &str = "jobs: a lease in the round of its job was released unused";
 
 /// Longer than an election and the grace period together.
 const LEASE: Duration = Duration::from_secs(8);
@@ -79,7 +89,8 @@ async fn run_steps(cluster: &Arc<Cluster>) {
         "the feature level rises"
     );
     create(&admin, &topic(), cluster.params.partitions, 3, None).await;
-    let groups = [draw_group(&admin, false).await, draw_group(&admin, true).await];
+    let plain = add_group(&admin, "plain", Vec::new()).await;
+    let groups = [draw_group(&admin, false).await, draw_group(&admin, true).await, plain.clone()];
 
     let (jobs, mut writers, mut workers) = (Jobs::default(), JoinSet::new(), JoinSet::new());
     let (stop_writing, stop_working) = (watch::Sender::new(false), watch::Sender::new(false));
@@ -91,15 +102,18 @@ async fn run_steps(cluster: &Arc<Cluster>) {
             stop_writing.subscribe(),
         ));
     }
-    for (first, group) in [400, 410].into_iter().zip(&groups) {
+    writers.spawn(switch_filter(Caller::new(cluster, 428), plain.clone(), stop_writing.subscribe()));
+    for (first, group) in [400, 410, 420].into_iter().zip(&groups) {
         writers.spawn(cancel(
             Caller::new(cluster, first + 9),
             group.clone(),
             jobs.clone(),
             stop_writing.subscribe(),
         ));
-        for number in 0..cluster.params.workers {
-            let worker = Worker::new(Caller::new(cluster, first + number), group.clone(), number % 2 == 1);
+        let is_plain = group.id == plain.id;
+        for number in 0..cluster.params.workers - u32::from(is_plain) {
+            let has_streams = is_plain || number % 2 == 1;
+            let worker = Worker::new(Caller::new(cluster, first + number), group.clone(), has_streams);
             workers.spawn(worker.run(stop_working.subscribe()));
         }
     }
@@ -141,7 +155,12 @@ async fn draw_group(admin: &Caller, is_ordered: bool) -> Arc<Group> {
     let mut settings = vec![("fair_by", tenant), ("max_in_flight_per_tenant", "4")];
     settings.truncate(admin.below(4) as usize);
     settings.extend((!is_ordered).then_some(("priority_by", "header:priority")));
+    add_group(admin, id, settings).await
+}
+
+async fn add_group(admin: &Caller, id: &str, settings: Vec<(&str, &str)>) -> Arc<Group> {
     println!("group {id}: {settings:?}");
+    let is_ordered = id == "ordered";
     let changes = settings
         .into_iter()
         .map(|(name, value)| Setting::parse(name, Some(value)).expect("a setting"))
@@ -156,6 +175,23 @@ async fn draw_group(admin: &Caller, is_ordered: bool) -> Arc<Group> {
     let id = GroupId::new(id).expect("a name");
     create_group(admin, UpdateQueue { group: id.clone(), topics: vec![topic()], changes, policy }).await;
     Arc::new(Group { id, is_ordered, history: Mutex::default() })
+}
+
+/// Excludes the jobs of one key for a fifth of the time.
+async fn switch_filter(caller: Caller, group: Arc<Group>, stopped: watch::Receiver<bool>) {
+    let keys = 1..caller.cluster.params.keys as u8;
+    let filter = Filter::keys(keys.map(|key| [key])).expect("it is within the limits").to_string();
+    group.history.lock().excluded_key = Some(0);
+    while !*stopped.borrow() {
+        caller.pause(Duration::from_secs(4)).await;
+        let is_set = caller.below(5) == 0;
+        let (group, changes) = (group.id.clone(), vec![Setting::Filter(is_set.then(|| filter.clone()))]);
+        let response = caller.ask_any(|broker| async move {
+            broker.change_queue_settings(&context(), &group, changes).await.map_err(|error| error.describe())
+        });
+        let is_changed = response.await.is_ok();
+        caller.cluster.trace.sometimes("jobs: a filter was set", u64::from(is_set && is_changed));
+    }
 }
 
 /// Cancels the jobs of a key, the newest job or the job that was delivered last.

@@ -61,7 +61,7 @@ pub async fn run(params: Params, is_traced: bool) -> Vec<String> {
     };
     let history: Arc<Mutex<History>> = Arc::default();
     lose_and_recover(&scenario, &history).await;
-    cluster.count_snapshots();
+    cluster.count_running();
 
     let mut found: Vec<String> = std::mem::take(&mut *cluster.findings.lock()).into_iter().collect();
     found.extend(cluster.ledger.violations());

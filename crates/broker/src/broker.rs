@@ -312,6 +312,7 @@ impl Broker {
             backlogs,
             schemas: schemas.cache.clone(),
             stages: crate::produce::StageHistograms::default(),
+            queues: std::sync::OnceLock::new(),
         });
         let queues = Arc::new(QueueManager {
             writer: writer.clone(),
@@ -323,6 +324,7 @@ impl Broker {
             local: queue::Local::default(),
         });
         core.trims.dead_letters.get_or_init(|| Arc::<QueueManager>::downgrade(&queues));
+        writer.queues.get_or_init(|| Arc::<QueueManager>::downgrade(&queues));
         let chunks = Arc::new(ChunkReplicator::new(core.clone()));
         let compactor = Arc::new(Compactor::new(core.clone(), reader.clone(), chunks.clone()));
         let archiver = Arc::new(Archiver::new(reader.clone(), membership.clone()));

@@ -12,6 +12,7 @@ mod error;
 mod in_sync;
 mod join;
 mod kafka;
+mod leases;
 mod pacing;
 mod pending;
 mod request;
@@ -25,6 +26,7 @@ mod trace;
 pub use crate::core::admission::Permit;
 pub use error::Error;
 pub use kafka::KafkaRequest;
+pub(crate) use leases::LeaseAhead;
 pub use pending::Pending;
 pub(crate) use request::needs;
 pub use request::{Answer, RecordError, Request};
@@ -54,7 +56,7 @@ use join::Prepared;
 use schema::Validator;
 use stages::Timed;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 /// Takes batches for the partitions that this node leads.
@@ -67,6 +69,8 @@ pub(crate) struct Writer {
     pub stages: StageHistograms,
     /// The memory of the bodies that the work pool decompresses.
     pub expansions: crate::core::objects::Budget,
+    /// Set once, when the broker is assembled.
+    pub queues: OnceLock<Weak<dyn LeaseAhead>>,
 }
 
 /// The rules that a Kafka batch may be exempt from.
@@ -208,6 +212,7 @@ impl Writer {
             max_timestamp,
             invalid,
             keyless,
+            has_queue_times,
         } = checked;
         if let Some(body) = rewritten {
             request.body = body;
@@ -267,7 +272,8 @@ impl Writer {
             join: None,
         };
         let pending = match request.transactional_id.zip(header.producer) {
-            None => Pending::waiting(prepared.propose(self, left)),
+            None if has_queue_times => Pending::waiting(prepared.propose(self, left)),
+            None => Pending::waiting(self.propose_with_leases(prepared, left)),
             Some((id, stamp)) => {
                 let holder = Holder { id, producer: stamp.id, epoch: stamp.epoch };
                 self.propose_in_transaction(prepared, holder, led, left)?

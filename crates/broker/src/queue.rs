@@ -68,7 +68,7 @@ use crate::forward::Handler;
 /// The requests between nodes that this component handles.
 pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<delivery::pull::Take>(),
-    Handler::of::<delivery::pull::Wait>(),
+    Handler::of::<delivery::pull::wait::Wait>(),
     Handler::of::<delivery::isolation::GetLoad>(),
     Handler::of::<delivery::priorities::GetPriorities>(),
     Handler::of::<ReleaseUnsent>(),

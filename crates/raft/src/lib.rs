@@ -107,6 +107,7 @@ mod types;
 mod watcher;
 mod wire;
 
+pub use batching::SameRound;
 pub use config::Config;
 pub use error::{BrokenCause, Error, ProposeError};
 /// The store crate, for callers that open the store of a [`Host`].

@@ -104,6 +104,8 @@ pub(crate) struct Gate {
     queue_bytes: usize,
     /// Whether the node gathers the commands in `queue` with those of other shards.
     pub is_gathering: bool,
+    /// The number of [`crate::SameRound`] guards whose commands wait in `queue`.
+    pub holds: u32,
 }
 
 /// The commands that leave a gate when it opens.

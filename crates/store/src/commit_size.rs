@@ -19,7 +19,7 @@ const LATENCY_FACTOR: u32 = 4;
 pub(crate) struct CommitSize {
     limit: usize,
     max: usize,
-    /// The moving average of small syncs.
+    /// Follows the faster of the recent small syncs, because the slower ones may have waited for a busy disk or CPU.
     latency: Option<Duration>,
 }
 
@@ -46,7 +46,7 @@ impl CommitSize {
     /// Records one write and sync of the log.
     pub fn record_sync(&mut self, bytes: usize, took: Duration) {
         if bytes <= LATENCY_SAMPLE_MAX_BYTES {
-            self.latency = Some(self.latency.map_or(took, |latency| (latency * 7 + took) / 8));
+            self.latency = Some(self.latency.map_or(took, |latency| took.min((latency * 7 + took) / 8)));
         }
     }
 
@@ -69,6 +69,17 @@ impl CommitSize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_latency_rises_only_if_no_sync_is_fast() {
+        for (syncs_ms, expected_ms) in
+            [([2, 82].repeat(20), 12), ([vec![2], vec![200; 60]].concat(), 199), (vec![200, 200, 2], 2)]
+        {
+            let mut size = CommitSize::new(BYTES_MIN);
+            syncs_ms.iter().for_each(|ms| size.record_sync(100, Duration::from_millis(*ms)));
+            assert_eq!(size.latency().as_millis(), expected_ms, "{syncs_ms:?}");
+        }
+    }
 
     /// Commits are (KiB, ms), and each is followed by the expected limit in KiB.
     #[test]

@@ -268,13 +268,11 @@ pub(crate) fn create_directory(path: &Path) -> Result<(), OpenError> {
     sync_directory(parent.unwrap_or(Path::new(".")))
 }
 
-/// Creates a file that is there after a power cut. Opens the directory first, so that a lack of file descriptors leaves no
-/// file behind.
-pub(crate) fn create_file(path: &Path) -> io::Result<File> {
+/// Creates a file, and returns it with its directory, which the caller must sync. Opens the directory first, so that a lack
+/// of file descriptors leaves no file behind.
+pub(crate) fn create_file(path: &Path) -> io::Result<(File, File)> {
     let directory = File::open(path.parent().unwrap_or(Path::new(".")))?;
-    let file = File::options().create_new(true).write(true).mode(FILE_MODE).open(path)?;
-    directory.sync_all()?;
-    Ok(file)
+    Ok((File::options().create_new(true).write(true).mode(FILE_MODE).open(path)?, directory))
 }
 
 pub(crate) fn sync_directory(path: &Path) -> Result<(), OpenError> {

@@ -41,6 +41,8 @@ pub struct History {
     /// The targets of all cancellations, including the unconfirmed ones.
     pub targeted: BTreeSet<Position>,
     pub targeted_keys: BTreeSet<u8>,
+    /// The key that a filter of the group may have excluded.
+    pub excluded_key: Option<u8>,
 }
 
 impl History {
@@ -89,6 +91,7 @@ impl History {
             }
             // Deliveries that never arrive use attempts too.
             JobState::Dead => true,
+            JobState::Skipped => self.excluded_key == Some(job.key),
             _ => false,
         };
         first_violated([

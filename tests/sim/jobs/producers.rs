@@ -11,7 +11,9 @@ use flotilla_broker::produce::Request;
 use flotilla_broker::testing::{batch_of, body};
 use flotilla_broker::transactions::Holder;
 use flotilla_types::record::{add_bytes, add_header, add_number, field};
-use flotilla_types::{Compression, Offset, PartitionId, ProducerStamp, Sequence, TransactionalId};
+use flotilla_types::{
+    Compression, Offset, PartitionId, ProducerEpoch, ProducerId, ProducerStamp, Sequence, TransactionalId,
+};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,8 +65,11 @@ async fn send(producer: &Transactor, holder: Option<&Holder>, jobs: &Jobs) -> st
     let keys: Vec<u8> =
         (0..=caller.below(3)).map(|_| caller.below(caller.cluster.params.keys) as u8).collect();
     let records: Vec<Vec<u8>> = keys.iter().map(|key| record(caller, *key)).collect();
-    let stamp =
-        holder.map(|of| ProducerStamp { id: of.producer, epoch: of.epoch, base_sequence: Sequence(0) });
+    // Every other plain batch has a producer of its own, so that a repeat of it is a duplicate.
+    let own =
+        (caller.below(2) == 0).then(|| (ProducerId((1 << 50) + caller.below(1 << 50)), ProducerEpoch(0)));
+    let identity = holder.map(|of| (of.producer, of.epoch)).or(own);
+    let stamp = identity.map(|(id, epoch)| ProducerStamp { id, epoch, base_sequence: Sequence(0) });
     let batch = Request {
         partition,
         ..batch_of(&topic(), &body(&records), keys.len() as u32, Compression::None, stamp)
@@ -73,7 +78,10 @@ async fn send(producer: &Transactor, holder: Option<&Holder>, jobs: &Jobs) -> st
         Some(holder) => (transactional(batch, &holder.id), Fate::Unknown),
         None => (batch, Fate::Committed),
     };
-    let Ok(first) = producer.deliver(batch).await else { return 0..0 };
+    let Ok(first) = producer.deliver(batch.clone()).await else { return 0..0 };
+    if holder.is_none() && caller.below(4) == 0 {
+        send_in_vain(caller, batch).await;
+    }
     let mut jobs = jobs.lock();
     let start = jobs.len();
     jobs.extend((first..).zip(keys).map(|(offset, key)| Job {
@@ -82,6 +90,22 @@ async fn send(producer: &Transactor, holder: Option<&Holder>, jobs: &Jobs) -> st
         fate,
     }));
     start..jobs.len()
+}
+
+/// Sends a batch that appends nothing, although leases may be proposed behind it.
+async fn send_in_vain(caller: &Caller, stored: Request) {
+    caller.pause(Duration::from_millis(400)).await;
+    let trace = &caller.cluster.trace;
+    if stored.header.producer.is_some() {
+        let is_duplicate = caller.produce(stored).await.is_ok_and(|answer| answer.duplicate);
+        trace.sometimes("jobs: a batch was a duplicate", u64::from(is_duplicate));
+    } else {
+        let result = caller.produce(Request { expected_offset: Some(Offset(1 << 40)), ..stored }).await;
+        trace.sometimes(
+            "jobs: a batch was refused",
+            u64::from(result.is_err_and(|why| !why.is_outcome_unknown())),
+        );
+    }
 }
 
 fn record(caller: &Caller, key: u8) -> Vec<u8> {

@@ -3,28 +3,39 @@
 use super::{Browser, Record};
 use crate::admin::Error;
 use crate::context::Context;
+use crate::core::Core;
 use crate::routes::Routes;
 use crate::schemas::Visibility;
 use crate::schemas::cache::SchemaCache;
 use bytes::Bytes;
-use flotilla_machine::controller::schemas::Schemas;
 use flotilla_schema::value::{self, Framed, Place};
 use flotilla_schema::{Format, Schema, Times};
 use flotilla_types::schema::VALUE_SCHEMA_ID;
 use flotilla_types::{MessageName, SchemaFraming, SchemaId, SchemaVersion, SubjectName, TopicName};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 /// Converts the values of one topic. Its methods block.
 pub struct Converter {
-    schemas: Arc<Schemas>,
+    routes: Arc<Routes>,
+    topic: TopicName,
     cache: Arc<SchemaCache>,
-    readable: BTreeMap<i32, SchemaName>,
+    access: Access,
+    /// The name of each registered id that was looked up, or `None` if the caller may not read it.
+    names: Mutex<BTreeMap<i32, Option<SchemaName>>>,
     /// The id of the latest version of the topic's subject.
     latest: Option<i32>,
     framing: Option<SchemaFraming>,
     message: Option<MessageName>,
+}
+
+/// The schemas that a converter may use.
+pub(super) enum Access {
+    Caller(Arc<Core>, Box<Context>),
+    /// The caller's node has checked these.
+    Ids(BTreeSet<i32>),
 }
 
 type Reading<'r> = (Decoded, Option<value::Encoded<'r>>);
@@ -76,44 +87,80 @@ impl Browser {
         let (core, cache) = (Arc::clone(&self.reader.core), Arc::clone(&self.schema_cache));
         let (context, topic) = (context.clone(), topic.clone());
         self.run_on_pool(move || {
-            let routes = core.routes();
-            let visibility = Visibility::new(&core, &context, &routes);
-            let may_read = |name: &SchemaName| visibility.may_read_version(&name.subject, name.version);
-            work(&Converter::new(&routes, cache, &topic, may_read))
+            work(&Converter::new(core.routes(), cache, topic, Access::Caller(core, Box::new(context))))
         })
         .await
     }
 }
 
+impl Record {
+    /// Whether its batch, a header or the prefix of its value may name a schema.
+    pub fn may_name_schema(&self) -> bool {
+        self.schema_ids().next().is_some()
+    }
+
+    fn schema_ids(&self) -> impl Iterator<Item = value::Encoded<'_>> {
+        let header = self.headers.iter().rfind(|header| header.key == VALUE_SCHEMA_ID);
+        let header = header.map(|header| &header.value[..]);
+        let candidates = move |bytes| value::Encoded::candidates(bytes, self.schema_id, header);
+        self.value.as_deref().into_iter().flat_map(candidates)
+    }
+}
+
 impl Converter {
     pub(super) fn new(
-        routes: &Routes,
+        routes: Arc<Routes>,
         cache: Arc<SchemaCache>,
-        topic: &TopicName,
-        may_read: impl Fn(&SchemaName) -> bool,
+        topic: TopicName,
+        access: Access,
     ) -> Self {
-        let config = routes.topics.get(topic).map(|topic| &topic.config);
+        let config = routes.topics.get(&topic).map(|topic| &topic.config);
         let own = config.and_then(|config| config.schema_subject.as_ref());
-        let extra = config.and_then(|config| config.schema_extra_subjects.as_ref());
-        let is_extra = |subject: &SubjectName| extra.is_some_and(|list| list.matches(subject.as_str()));
-        let mut readable: BTreeMap<i32, SchemaName> = BTreeMap::new();
-        for (subject, version, stored) in routes.schemas.versions() {
-            let name = SchemaName { id: stored.id.get() as i32, subject: subject.clone(), version };
-            let is_preferred = readable.get(&name.id).is_none_or(|known| {
-                own == Some(subject) || (own != Some(&known.subject) && is_extra(subject))
-            });
-            if is_preferred && may_read(&name) {
-                readable.insert(name.id, name);
-            }
-        }
         let latest = own.and_then(|own| routes.schemas.live(own).next_back()).map(|(_, id)| id.get() as i32);
         let framing = config.and_then(|config| config.schema_framing);
         let message = config.and_then(|config| config.schema_message.clone());
-        Self { schemas: Arc::clone(&routes.schemas), cache, readable, latest, framing, message }
+        Self { routes, topic, cache, access, names: Mutex::default(), latest, framing, message }
     }
 
     pub(super) fn readable_ids(&self) -> BTreeSet<i32> {
-        self.readable.keys().copied().collect()
+        self.readable(|_| true).into_iter().map(|name| name.id).collect()
+    }
+
+    /// The versions of the selected ids that the caller may read. Only those cost an access check.
+    fn readable(&self, is_selected: impl Fn(i32) -> bool) -> Vec<SchemaName> {
+        let versions = self
+            .routes
+            .schemas
+            .versions()
+            .map(|(subject, version, of)| (of.id.get() as i32, subject, version));
+        let names = versions.filter(|(id, ..)| is_selected(*id)).map(|(id, subject, version)| SchemaName {
+            id,
+            subject: subject.clone(),
+            version,
+        });
+        match &self.access {
+            Access::Caller(core, context) => {
+                let visibility = Visibility::new(core, context, &self.routes);
+                names.filter(|name| visibility.may_read_version(&name.subject, name.version)).collect()
+            }
+            Access::Ids(ids) => names.filter(|name| ids.contains(&name.id)).collect(),
+        }
+    }
+
+    /// Prefers the topic's own subject, and then its extra subjects.
+    fn name_of(&self, id: i32) -> Option<SchemaName> {
+        self.routes.schemas.definitions().get(&SchemaId(id as u32))?;
+        let config = self.routes.topics.get(&self.topic).map(|topic| &topic.config);
+        let own = config.and_then(|config| config.schema_subject.as_ref());
+        let extra = config.and_then(|config| config.schema_extra_subjects.as_ref());
+        let is_extra = |subject: &SubjectName| extra.is_some_and(|list| list.matches(subject.as_str()));
+        let prefer = |known: SchemaName, name: SchemaName| {
+            let is_better =
+                own == Some(&name.subject) || (own != Some(&known.subject) && is_extra(&name.subject));
+            if is_better { name } else { known }
+        };
+        let find = || self.readable(|other| other == id).into_iter().reduce(prefer);
+        self.names.lock().entry(id).or_insert_with(find).clone()
     }
 
     /// Converts a value as `flotilla consume --decode --iso-times` does. `None` if it is null or has no schema.
@@ -137,10 +184,9 @@ impl Converter {
     /// Also returns the id that the value was decoded by, unless that is the latest version for lack of one.
     fn read<'r>(&self, record: &'r Record, times: Times) -> Option<Result<Reading<'r>, String>> {
         let bytes = record.value.as_deref()?;
-        let header = record.headers.iter().rfind(|header| header.key == VALUE_SCHEMA_ID);
-        let by_id =
-            value::Encoded::candidates(bytes, record.schema_id, header.map(|header| &header.value[..]))
-                .map(|encoded| self.decode_by_id(encoded, times).map(|decoded| (decoded, Some(encoded))));
+        let by_id = record
+            .schema_ids()
+            .map(|encoded| self.decode_by_id(encoded, times).map(|decoded| (decoded, Some(encoded))));
         let latest = self.latest.filter(|_| record.schema_id.is_none()).into_iter();
         let as_latest =
             latest.map(|id| self.decode_without_id(id, bytes, times).map(|decoded| (decoded, None)));
@@ -186,8 +232,8 @@ impl Converter {
     }
 
     fn compile(&self, id: i32) -> Result<(SchemaName, Schema), String> {
-        let name = self.readable.get(&id).ok_or_else(|| value::unknown_id(id))?;
-        Ok((name.clone(), self.cache.get(&self.schemas, SchemaId(id as u32))?))
+        let name = self.name_of(id).ok_or_else(|| value::unknown_id(id))?;
+        Ok((name, self.cache.get(&self.routes.schemas, SchemaId(id as u32))?))
     }
 }
 

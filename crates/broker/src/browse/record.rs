@@ -128,7 +128,7 @@ impl Record {
     }
 
     /// The size that counts against the limit of a response.
-    pub(crate) fn weight(&self) -> usize {
+    pub fn weight(&self) -> usize {
         self.content_bytes() + RECORD_OVERHEAD + self.headers.len() * HEADER_OVERHEAD
     }
 

@@ -42,7 +42,15 @@ impl Browser {
         let (filter, pattern) = compile(&query)?;
         let search = pattern.map(|pattern| {
             let cache = Arc::clone(&self.schema_cache);
-            (pattern, Converter::new(&self.routes(), cache, &query.topic, |name| schemas.contains(&name.id)))
+            (
+                pattern,
+                Converter::new(
+                    self.routes(),
+                    cache,
+                    query.topic.clone(),
+                    super::convert::Access::Ids(schemas),
+                ),
+            )
         });
         let deadline = self.clock.monotonic().plus(SCAN_TIME);
         let clock = Arc::clone(&self.clock);

@@ -144,6 +144,11 @@ pub(crate) struct PartitionPermit {
 }
 
 impl PartitionPermit {
+    /// Whether the partition has no other batch in flight.
+    pub fn is_alone(&self) -> bool {
+        self.gate.batches.used() == 1
+    }
+
     /// Counts the batch's records as in flight, unless `refuse` objects to the number that already are.
     pub fn count_records<T>(&mut self, records: u32, refuse: impl FnOnce(u64) -> Option<T>) -> Option<T> {
         let mut in_flight = self.gate.records.lock();

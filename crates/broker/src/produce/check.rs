@@ -59,6 +59,8 @@ pub(crate) struct Checked {
     pub invalid: Option<Box<InvalidRecords>>,
     /// The indexes of the records without a key, if the topic requires keys.
     pub keyless: Vec<u32>,
+    /// Whether a record has a delivery time or an expiry time.
+    pub has_queue_times: bool,
 }
 
 /// What the walk is to look for, and finds.
@@ -67,6 +69,7 @@ struct Found {
     rules: Rules,
     keyless: Vec<u32>,
     many_headers: Option<u32>,
+    has_queue_times: bool,
     in_seconds: Vec<super::RecordError>,
     message_ids: Vec<(u32, u128)>,
     creation: Vec<TraceContext>,
@@ -94,6 +97,7 @@ impl record::Visit<'_> for Found {
     }
 
     fn queue_time(&mut self, index: u32, field: &'static str, time: i64) {
+        self.has_queue_times = true;
         if is_in_seconds(time) && self.in_seconds.last().is_none_or(|last| last.index != index) {
             let message = format!("{field} {time} is in seconds, expected Unix milliseconds: {time}000");
             self.in_seconds
@@ -169,7 +173,8 @@ pub(crate) fn check(request: &Request, rules: Rules, validator: Option<Validator
         return Err(Error::TimeUnit(found.in_seconds));
     }
     let invalid = validator.map_or(Ok(None), |validator| validator.validate(plain, header.schema_id))?;
-    let Found { mut message_ids, creation, malformed, timestamp_deltas, keyless, .. } = found;
+    let Found { mut message_ids, creation, malformed, timestamp_deltas, keyless, has_queue_times, .. } =
+        found;
     let (min_delta, max_delta) = timestamp_deltas.unwrap_or_default();
     add_batch_id(&mut message_ids, header.record_count, &request.body);
     let mut rewritten = None;
@@ -187,6 +192,7 @@ pub(crate) fn check(request: &Request, rules: Rules, validator: Option<Validator
         rewritten,
         invalid,
         keyless,
+        has_queue_times,
     })
 }
 
@@ -256,6 +262,7 @@ fn check_kafka(
         max_timestamp: summary.max_timestamp.unwrap_or(kafka::NO_TIMESTAMP),
         invalid,
         keyless: found.keyless,
+        has_queue_times: found.has_queue_times,
     })
 }
 

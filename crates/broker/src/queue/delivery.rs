@@ -1,6 +1,7 @@
 //! Prepares a delivery: fills the lease table, reserves the ready records in it, and loads them. `offer`
 //! then commits the leases.
 
+mod ahead;
 mod canary;
 pub(crate) mod cancelled;
 pub(crate) mod fairness;

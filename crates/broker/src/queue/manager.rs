@@ -6,6 +6,7 @@ pub(crate) mod legacy;
 mod lifecycle;
 pub(crate) mod message_ids;
 pub(crate) mod policy;
+pub(super) mod pull_lines;
 pub(crate) mod read;
 pub(crate) mod registry;
 mod restoring;
@@ -27,6 +28,7 @@ use crate::transactions::TransactionCoordinator;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Monotonic, NodeId, ShardId};
 use parking_lot::Mutex;
+use pull_lines::PullLines;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -68,7 +70,7 @@ impl std::fmt::Debug for QueueManager {
 /// The in-memory state of the queue groups in the partitions that this node leads.
 #[derive(Debug, Default)]
 pub(crate) struct Local {
-    pub(super) served: Mutex<BTreeMap<Key, Arc<QueuePartition>>>,
+    pub(super) served: Mutex<BTreeMap<ShardId, BTreeMap<GroupId, Arc<QueuePartition>>>>,
     /// Held while an entry of `served` is replaced, so that the old one stops delivering before the new one starts.
     pub(super) takeover_lock: tokio::sync::Mutex<()>,
     /// Groups whose dead letters are being stored.
@@ -89,6 +91,7 @@ pub(crate) struct Local {
     pub(super) counters: Counters,
     pub results: ResultTable,
     pub(super) suspensions: Suspensions,
+    pub(super) pull_lines: PullLines,
 }
 
 impl Local {
@@ -97,8 +100,13 @@ impl Local {
         self.numbers.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    pub(super) fn find(&self, key: &Key) -> Option<Arc<QueuePartition>> {
-        self.served.lock().get(key).cloned()
+    pub(super) fn find(&self, (shard, group): &Key) -> Option<Arc<QueuePartition>> {
+        self.served.lock().get(shard)?.get(group).cloned()
+    }
+
+    /// The groups of a partition.
+    pub(super) fn of(&self, shard: ShardId) -> Vec<Arc<QueuePartition>> {
+        self.served.lock().get(&shard).into_iter().flat_map(BTreeMap::values).cloned().collect()
     }
 
     /// The group in a partition, if this node serves it in its current term.
@@ -121,7 +129,7 @@ impl Local {
     }
 
     pub(super) fn all(&self) -> Vec<Arc<QueuePartition>> {
-        self.served.lock().values().cloned().collect()
+        self.served.lock().values().flat_map(BTreeMap::values).cloned().collect()
     }
 }
 

@@ -1,5 +1,6 @@
 //! The leader's state of one queue group in one partition, and the proposals that change the replicated state.
 
+pub(super) mod ahead;
 pub(super) mod attempts;
 pub(super) mod backlog;
 pub(super) mod counters;
@@ -20,6 +21,7 @@ use super::types::request::{ReleaseUnsent, Side};
 use crate::core::Core;
 use crate::fetch::Isolation;
 use crate::forward::RequestError;
+use ahead::{Ahead, WaitingStream};
 use backlog::Backlog;
 use bytes::Bytes;
 use counters::{GroupCounters, OUTCOMES};
@@ -29,7 +31,7 @@ use flotilla_machine::queue::{
     Command, End, Outcome, Queue, Record, Refusal, Settled, Settlement, is_crash, limits_results,
 };
 use flotilla_machine::{Command as Entry, Outcome as Applied};
-use flotilla_raft::{ProposeError, Shard};
+use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::Span;
 use flotilla_types::{
@@ -99,6 +101,8 @@ pub(super) struct TopicPartition {
 pub(super) struct Waiters {
     /// A fair lock for each side, held by the worker that the next change wakes.
     pub first: [Arc<tokio::sync::Mutex<()>>; 2],
+    /// The holder of that lock, if it is a stream that would take any new record.
+    pub stream: Mutex<Option<Arc<WaitingStream>>>,
     /// Incremented when a record may be available for one worker.
     pub ready: Sender<u64>,
     /// Incremented when every worker must check its stream.
@@ -131,6 +135,8 @@ pub(crate) struct QueuePartition {
     pub(super) backlog: Mutex<Backlog>,
     /// Held during a delivery, so that no record has two delivery ids, and while jobs enter or leave the table.
     pub(super) delivery_lock: tokio::sync::Mutex<()>,
+    /// Locked before the table.
+    pub(super) ahead: Mutex<Option<Ahead>>,
     pub(super) outbox: Mutex<Outbox>,
     pub(super) history: Mutex<History>,
     /// Counted while the group has a canary share. Locked after the table.
@@ -193,6 +199,7 @@ impl QueuePartition {
             ),
             backlog: Mutex::default(),
             delivery_lock: tokio::sync::Mutex::default(),
+            ahead: Mutex::default(),
             outbox: Mutex::default(),
             history: Mutex::default(),
             attempts: Mutex::default(),
@@ -394,17 +401,7 @@ impl QueuePartition {
     /// Proposes settlements and applies their results to the table. Returns one result per settlement, in order. The
     /// log order is the order of the calls, regardless of when the returned futures are polled.
     pub(super) fn propose(&self, settlements: Vec<Settlement>) -> impl Future<Output = ProposalResult> {
-        let last = settlements.iter().map(last_of).max().unwrap_or(0);
-        let delivered_to = self.delivered_to.load(Ordering::Acquire);
-        let reach =
-            last.max(delivered_to.saturating_add(REACH_AHEAD)).max(self.reached.load(Ordering::Acquire));
-        let command = Command::Settle {
-            group: self.group.clone(),
-            settlements: settlements.clone(),
-            reach: Offset(reach),
-            now: self.now(),
-        };
-        let proposal = self.shard.propose(Entry::Queue(command), Bytes::new());
+        let (proposal, reach) = self.submit(settlements.clone());
         async move {
             let outcome = match await_applied(proposal, self.env.core.config.forward_timeout).await? {
                 Applied::Queue(outcome) => *outcome,
@@ -420,6 +417,17 @@ impl QueuePartition {
                 _ => Err(Error::unexpected("a settlement")),
             }
         }
+    }
+
+    /// Like `propose`, without a timeout or an effect on the table. Also returns the proposed bound of delivered offsets.
+    pub(super) fn submit(&self, settlements: Vec<Settlement>) -> (Proposal, u64) {
+        let last = settlements.iter().map(last_of).max().unwrap_or(0);
+        let delivered_to = self.delivered_to.load(Ordering::Acquire);
+        let reach =
+            last.max(delivered_to.saturating_add(REACH_AHEAD)).max(self.reached.load(Ordering::Acquire));
+        let command =
+            Command::Settle { group: self.group.clone(), settlements, reach: Offset(reach), now: self.now() };
+        (self.shard.propose(Entry::Queue(command), Bytes::new()), reach)
     }
 
     pub(super) fn apply_results(&self, settlements: &[Settlement], settled: &[Result<Settled, Refusal>]) {

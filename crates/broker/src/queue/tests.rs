@@ -1,6 +1,7 @@
 //! Queue groups on a whole node, and on several.
 
 mod acls;
+mod ahead;
 mod attempts;
 mod backlogs;
 mod canaries;
@@ -26,6 +27,7 @@ mod limits;
 mod order;
 mod parked;
 mod passed;
+mod pulls;
 mod rates;
 mod recovery;
 mod registry;

@@ -10,3 +10,4 @@ pub(super) mod obstacle;
 pub(super) mod request;
 pub(super) mod run;
 pub(super) mod stack;
+pub(super) mod worker;

@@ -405,6 +405,10 @@ flotilla_types::metrics! {
         register("flotilla_queue_group_outcomes", "Outcomes of the jobs of a queue group: `ack`, `release`, `retry`, `reject`, `lease_expired`, `dead_letter`, `discarded` (failed in a group without dead letters), `cancelled` or `duplicate` (skipped in a group with unique jobs). Beyond 1,000 groups on a node, `group` is empty");
     queue_canary_outcomes: Family<CanaryLabels, Counter> =
         register("flotilla_queue_canary_outcomes", "Completed deliveries of a group with a canary. `side` is `stable` or `canary`; `outcome` is `ack`, `release`, `retry`, `reject` or `lease_expired`");
+    queue_leases_ahead: Counter =
+        register("flotilla_queue_leases_ahead", "Leases that were committed in the same round as their record, for a waiting stream, and were used");
+    queue_leases_ahead_unused: Counter =
+        register("flotilla_queue_leases_ahead_unused", "Leases that were committed in the same round as their record, and were released because no worker took it");
     queue_cancelled: Counter = register("flotilla_queue_cancelled_records", "Records that were cancelled before their delivery");
     schedule_runs: Counter = register("flotilla_schedule_runs", "Records that schedules produced when they were due");
     schedules_failing: Gauge =

@@ -27,6 +27,8 @@ pub(super) struct File {
 }
 
 pub(super) struct Definitions {
+    /// The first section without a value, which may be the end of a truncated file.
+    bare: Option<(NodeId, String)>,
     topics: Option<Section<Topic>>,
     queues: Option<Section<Queue>>,
     schedules: Option<Section<Schedule>>,
@@ -85,7 +87,11 @@ impl Definitions {
         }
         let root = Object::new(root, SECTIONS)?;
         let compatibility = root.optional("schema_compatibility", str::parse)?;
+        let mut sections = SECTIONS.iter().filter_map(|key| root.entry(key));
         Ok(Self {
+            bare: sections
+                .find(|entry| reader::is_null(&entry.value))
+                .map(|entry| (entry.id, entry.key.clone())),
             topics: by_name(root.entry("topics"), Topic::parse)?,
             queues: by_name(root.entry("queues"), Queue::parse)?,
             schedules: by_name(root.entry("schedules"), Schedule::parse)?,
@@ -98,6 +104,12 @@ impl Definitions {
 
     /// Changes nothing: the cluster only validates requests.
     pub(super) async fn plan(&self, admin: &Admin, state: &State, prunes: bool) -> Result<Plan> {
+        if let Some((at, key)) = self.bare.as_ref().filter(|_| prunes) {
+            let empty = if matches!(key.as_str(), "acls" | "quotas") { "[]" } else { "{}" };
+            let remedy =
+                format!("write `{key}: {empty}` to delete all {key}, or remove the line to keep them");
+            return Err(invalid(*at, format!("{key} has no value; {remedy}")));
+        }
         let mut plan = Plan { prunes, ..Plan::default() };
         if let Some((at, level)) = self.compatibility {
             let fields = |level: Compatibility| Fields::default().with("level", level.name());

@@ -36,7 +36,7 @@ pub(super) fn text(node: &Node) -> Result<&str> {
     }
 }
 
-fn is_null(node: &Node) -> bool {
+pub(super) fn is_null(node: &Node) -> bool {
     matches!(&node.content, Content::Text(text) if ["", "~", "null"].contains(&text.as_str()))
 }
 

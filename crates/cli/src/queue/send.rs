@@ -47,7 +47,9 @@ pub(super) async fn run(session: &Session, arguments: Arguments) -> Result<(), F
         // A producer needs no permission on the group.
         Err(error) if error.reason() == Some(Reason::PermissionDenied) => name,
         Err(error) if is_not_found(&error) => {
-            require_topic(&client.admin(), &name).await.map_err(|_| error)?;
+            let unknown =
+                format!("queue {name} does not exist; create it with `flotilla queue create {name}`");
+            require_topic(&client.admin(), &name).await.map_err(|_| Failed::NotFound(unknown))?;
             warn(&format!("topic {name} has no queue group of that name; its first worker creates it"));
             name
         }

@@ -77,6 +77,8 @@ struct Peer {
     report: Option<Report>,
     round_trip: Option<Duration>,
     round_trip_min: Duration,
+    /// Follows the faster of the recent round trips, because the slower ones may have waited for a busy CPU.
+    round_trip_base: Option<Duration>,
     delay: Duration,
 }
 
@@ -94,6 +96,7 @@ impl Peer {
             report: None,
             round_trip: None,
             round_trip_min: Duration::MAX,
+            round_trip_base: None,
             delay: Duration::ZERO,
         }
     }
@@ -220,8 +223,7 @@ impl Detector {
     /// The latency of a reachable peer's smallest syncs, and the recent round trip to it.
     pub fn base_latencies(&self, peer: NodeId) -> Option<(Duration, Duration)> {
         let peer = self.peers.get(&peer).filter(|peer| peer.is_reachable())?;
-        let fastest = Some(peer.round_trip_min).filter(|time| *time != Duration::MAX);
-        Some((peer.report.as_ref()?.disk?.base_latency, fastest.unwrap_or_default() + peer.delay))
+        Some((peer.report.as_ref()?.disk?.base_latency, peer.round_trip_base.unwrap_or_default()))
     }
 
     /// The size of a peer's commits, if its disk's bandwidth limits them.
@@ -283,6 +285,8 @@ impl Detector {
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.round_trip = peer.round_trip.max(Some(round_trip));
             peer.round_trip_min = peer.round_trip_min.min(round_trip);
+            let base = peer.round_trip_base.unwrap_or(round_trip);
+            peer.round_trip_base = Some(round_trip.min((base * 7 + round_trip) / 8));
         }
     }
 

@@ -23,6 +23,8 @@ pub(crate) struct Appender {
 struct Open {
     number: u64,
     file: Arc<File>,
+    /// The file's directory, until the first write syncs it.
+    directory: Option<File>,
     /// Where the next payload goes.
     end: u64,
     /// Payloads that have a position and are not written yet.
@@ -50,8 +52,8 @@ impl Appender {
         self.close();
         let number = self.segments.table().next_number();
         let path = self.segments.path(number);
-        let file = match directory::create_file(&path) {
-            Ok(file) => Arc::new(file),
+        let (file, directory) = match directory::create_file(&path) {
+            Ok((file, directory)) => (Arc::new(file), Some(directory)),
             Err(error)
                 if matches!(
                     Errno::from_io_error(&error),
@@ -64,7 +66,7 @@ impl Appender {
             Err(error) => return Err(format!("create {}: {error}", path.display())),
         };
         self.segments.table().open(number);
-        self.open = Some(Open { number, file, end: 0, waiting: Vec::new() });
+        self.open = Some(Open { number, file, directory, end: 0, waiting: Vec::new() });
         Ok(true)
     }
 
@@ -103,7 +105,11 @@ impl Appender {
             self.evictions.add(FileRange { file: Arc::clone(&open.file), offset, len, keep_cached });
             write_all(&open.file, run)
         });
-        let synced = written.and_then(|()| if sync { open.file.sync_data() } else { Ok(()) });
+        let sync_file = || if sync { open.file.sync_data() } else { Ok(()) };
+        let synced = written.and_then(|()| match open.directory.take() {
+            Some(directory) => sync_together(&directory, sync_file),
+            None => sync_file(),
+        });
         let synced = synced.and_then(|()| match open.file.metadata() {
             Ok(file) if file.nlink() == 0 => Err(io::Error::other("the file was deleted while in use")),
             _ => Ok(()),
@@ -115,6 +121,18 @@ impl Appender {
     pub fn evict_pages(&mut self) {
         self.evictions.run();
     }
+}
+
+/// Overlaps the two syncs, so that the first commit of a segment takes no longer than the others.
+fn sync_together(directory: &File, sync_file: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, || directory.sync_all());
+        sync_file()?;
+        match thread {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+            Err(_) => directory.sync_all(),
+        }
+    })
 }
 
 fn write_all(mut file: &File, payloads: &[Placed]) -> io::Result<()> {

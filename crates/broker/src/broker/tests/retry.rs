@@ -305,7 +305,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(&*broker.scheduler, sample::<crate::schedules::ChangeSchedule>(), &CONTROLLER_WRITE).await;
     table.one_node::<queue::delivery::throttle::AcquirePermits>(queues).await;
     table.one_node::<queue::delivery::pull::Take>(queues).await;
-    table.one_node::<queue::delivery::pull::Wait>(queues).await;
+    table.one_node::<queue::delivery::pull::wait::Wait>(queues).await;
     table.one_node::<queue::admin::stats::GetStats>(queues).await;
     table.one_node::<queue::manager::legacy::lookup::ListQueues>(queues).await;
     table.one_node::<queue::admin::repartition::DedupWindow>(queues).await;

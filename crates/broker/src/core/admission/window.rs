@@ -30,6 +30,10 @@ const ROUND_MIN: Duration = Duration::from_millis(20);
 /// have lost their majority. The disk may also be very slow, so the window starts again from its minimum.
 const STALL_MIN: Duration = Duration::from_secs(1);
 
+static KNOB: std::sync::LazyLock<Duration> = std::sync::LazyLock::new(|| {
+    std::env::var("FL_QT").map_or(QUEUE_TIME, |v| Duration::from_millis(v.parse().unwrap_or(1)))
+}); // KNOB
+
 #[derive(Debug)]
 pub(crate) struct Window {
     voters: BTreeSet<NodeId>,
@@ -156,7 +160,7 @@ impl Ticket {
             let round = std::mem::replace(&mut state.round, next);
             drop(state);
             if let Some(base) = base_time(&self.window.voters) {
-                self.window.state.lock().adjust(&round, base + QUEUE_TIME);
+                self.window.state.lock().adjust(&round, base + *KNOB);
             }
         }
     }

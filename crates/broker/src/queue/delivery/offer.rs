@@ -10,10 +10,11 @@ use crate::queue::partition::release::released;
 use crate::queue::table::{Assignment, Holder};
 use crate::queue::types::error::Error;
 use crate::queue::types::request::{Delivery, ReleaseUnsent};
-use flotilla_machine::queue::{Lease, Settlement};
+use crate::queue::types::worker::Worker;
+use flotilla_machine::queue::Settlement;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext};
-use flotilla_types::{Action, FeatureLevel, LogIndex, Offset, TimestampMs};
+use flotilla_types::{Action, LogIndex, Offset, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,20 +24,6 @@ use tokio::sync::oneshot;
 /// The attempts to release unsent records, and the backoff between them. After the last one, the leases expire.
 const RELEASE_ATTEMPTS: usize = 6;
 const RELEASE_BACKOFF: Duration = Duration::from_millis(500);
-/// The stored length of a worker's name.
-const NAME_MAX_CHARS: usize = 128;
-
-/// The holder of leases.
-#[derive(Clone, Debug)]
-pub(in crate::queue) struct Worker {
-    pub holder: Holder,
-    /// Its member ID or address.
-    pub name: String,
-    /// That of its stream, or 0.
-    pub sequence: u64,
-    /// Some Kafka clients discard their acknowledgements when the leader changes, which must not cost an attempt.
-    pub is_share_consumer: bool,
-}
 
 /// A delivery of a sampled record, with the data for its span.
 #[derive(Debug)]
@@ -121,29 +108,24 @@ impl Offer {
         (self.deliveries, self.sampled) = (deliveries, sampled);
     }
 
-    /// Proposes the leases, in the same log entries as the settlements of other workers.
+    /// Proposes the leases, in the same log entries as the settlements of other workers, unless they were committed ahead.
     pub fn propose(&mut self, worker: &Worker) {
         if self.unsent.is_empty() || !self.queue.is_tracked() {
             return;
         }
-        let (delivered_at, until) = self.period;
+        self.holder = Some(worker.holder);
+        if let Some(lease) = self.queue.take_ahead(worker, &self.unsent, self.period.1) {
+            self.period = (lease.delivered_at, lease.until);
+            self.deliveries.iter_mut().for_each(|delivery| delivery.lease_expires = lease.until);
+            return;
+        }
         let grant = |confirm_start: bool| {
             let selected = self.unsent.values().filter(|record| record.confirm_start == confirm_start);
             let records: Vec<_> = selected.map(|record| (record.offset, record.since)).collect();
-            let lease = || Lease {
-                term: self.queue.term,
-                holder: worker.holder,
-                worker: worker.name.chars().take(NAME_MAX_CHARS).collect(),
-                delivered_at,
-                until,
-                duration_ms: until.abs_diff(delivered_at),
-                is_unconfirmed: confirm_start || worker.is_share_consumer,
-                sequence: if self.queue.has_level(FeatureLevel::V0_4) { worker.sequence } else { 0 },
-            };
-            (!records.is_empty()).then(|| Settlement::Lease { records, lease: Arc::new(lease()) })
+            let lease = || self.queue.new_lease(worker, self.period, confirm_start);
+            (!records.is_empty()).then(|| Settlement::Lease { records, lease: lease() })
         };
         self.commits = self.queue.enqueue([false, true].into_iter().filter_map(grant).collect());
-        self.holder = Some(worker.holder);
     }
 
     /// Waits for the commit, and returns the records. There are none if one of them was cancelled or changed in the
@@ -213,16 +195,8 @@ impl Drop for Offer {
             return;
         }
         let Some(holder) = self.holder else { return self.put_back() };
-        let (queue, records) =
-            (&self.queue, self.unsent.values().map(|record| (record.offset, record.since)).collect());
-        let request = ReleaseUnsent {
-            group: queue.group.clone(),
-            shard: queue.id(),
-            holder,
-            only: Some((self.period.0, records)),
-        };
-        queue.env.unsent.lock().push(request);
-        queue.env.maintenance.notify_one();
+        let records = self.unsent.values().map(|record| (record.offset, record.since)).collect();
+        self.queue.release_unsent(holder, self.period.0, records);
     }
 }
 

@@ -1,12 +1,13 @@
 //! Records for workers that request one response at a time, through any node.
 //!
-//! The node asks the leaders of the topic's partitions, beginning with another one each time. Only an answer that reaches
-//! the worker may hold leases: so leaders are asked first for what is ready, and then, with empty hands, to say when there
-//! is something.
+//! The node queries the leaders of the topic's partitions in turn, usually starting with itself. Only a response that reaches
+//! the worker may hold leases, so it first takes the ready records, and otherwise waits without a lease (`wait`).
+
+pub(in crate::queue) mod wait;
 
 use super::AcquireRequest;
 use super::fairness::Spread;
-use super::offer::{Offer, Worker};
+use super::offer::Offer;
 use super::priorities::{Priorities, Turn};
 use crate::access::quotas::Used;
 use crate::context::Context;
@@ -14,20 +15,22 @@ use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::leases::checked_lease;
-use crate::queue::partition::watch::Watch;
-use crate::queue::partition::{QueuePartition, read_queue};
+use crate::queue::partition::read_queue;
+use crate::queue::partition::watch::CHECK_INTERVAL;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{
     Delivery, Pull, ReleaseUnsent, Settlement, Side, StreamOptions, is_default,
 };
+use crate::queue::types::worker::Worker;
 use crate::telemetry::metrics;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, FeatureLevel, GroupId, Reason, ShardId, limits};
-use futures::future::{join_all, select_all};
+use flotilla_types::{Failure, FeatureLevel, GroupId, NodeId, Reason, ShardId, limits};
+use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use wait::BACKOFF;
 
 /// Most records of one answer.
 pub(super) const RECORDS_MAX: usize = 1_000;
@@ -35,14 +38,10 @@ pub(super) const RECORDS_MAX: usize = 1_000;
 const DELIVERY_OVERHEAD: usize = limits::NAME_MAX_LEN + 160;
 /// The size of the largest record from a gRPC producer, with the tags and lengths of its fields and headers.
 const RECORD_ENCODED_MAX: usize = limits::RECORD_MAX_BYTES + 12 * limits::RECORD_MAX_HEADERS + 64;
-/// Workers that may wait on a node at once.
-const WAITING_MAX: i64 = 16_384;
-/// The backoff between attempts while no leader responds.
-const BACKOFF: Duration = Duration::from_millis(50);
+/// One in this many pulls starts at a random node, so that the partitions of nodes without workers are served too.
+const RANDOM_START_EVERY: u64 = 8;
 /// A wait ends at once while a ready record cannot be read. After this many such waits, the pull backs off.
 const SHORT_WAITS_MAX: u32 = 8;
-/// Leaders are asked again this often: a partition may have moved.
-const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The bytes of serialized records that fit in a response with up to `records` deliveries.
 pub(super) fn record_budget(records: usize) -> usize {
@@ -96,24 +95,8 @@ impl Drop for Unanswered<'_> {
     }
 }
 
-declare_request! {
-    /// A long poll that returns when a record may be available.
-    struct Wait {
-        group: GroupId,
-        shards: Vec<ShardId>,
-        #[serde(rename = "most")]
-        max_wait: Duration,
-        #[serde(default, skip_serializing_if = "is_default")]
-        side: Side,
-    }
-    wire: Wire::queue("Wait", "Done"),
-    handle: |request, queues: &QueueManager| -> () {
-        queues.wait_here(&request.group, &request.shards, request.max_wait, request.side).await
-    }
-}
-
 impl QueueManager {
-    pub async fn pull(&self, context: &Context, pull: Pull) -> Result<Vec<Delivery>, Error> {
+    pub async fn pull(self: &Arc<Self>, context: &Context, pull: Pull) -> Result<Vec<Delivery>, Error> {
         let pulled = self.try_pull(context, &pull).await;
         if let Err(error) = &pulled {
             metrics::count(&self.metrics.group_errors, error.describe().reason);
@@ -121,7 +104,7 @@ impl QueueManager {
         pulled
     }
 
-    async fn try_pull(&self, context: &Context, pull: &Pull) -> Result<Vec<Delivery>, Error> {
+    async fn try_pull(self: &Arc<Self>, context: &Context, pull: &Pull) -> Result<Vec<Delivery>, Error> {
         check_group(&pull.group)?;
         self.check_side(pull.side)?;
         checked_lease("lease_duration", pull.lease)?;
@@ -131,22 +114,25 @@ impl QueueManager {
         if !self.await_quota_for(context, Used::Fetched, wait).await.is_zero() {
             return Ok(Vec::new());
         }
-        let mut short_waits = 0;
+        let (mut short_waits, mut woken_by) = (0, None);
         loop {
             self.recheck(context)?;
             let leaders = self.leaders_of(&BTreeSet::from([&pull.topic]))?;
-            let taken = self.take_from(context, &leaders, pull, records).await;
+            let only = woken_by.take().filter(|node| leaders.contains_key(node));
+            let taken = self.take_from(context, (&leaders, only), pull, records).await;
             let left = wait.saturating_sub(self.clock.monotonic().since(begun));
             match taken {
                 Ok(deliveries) if !deliveries.is_empty() || left.is_zero() || self.is_draining() => {
                     return Ok(deliveries);
                 }
+                // Another leader may have records.
+                Err(_) if only.is_some() && leaders.len() > 1 => {}
                 Err(error) if left.is_zero() || !error.is_redirect() || self.background.is_stopped() => {
                     return Err(error);
                 }
                 Ok(_) if short_waits < SHORT_WAITS_MAX => {
                     let started = self.clock.monotonic();
-                    self.wait_for_any(leaders, pull, left.min(WAIT_MAX)).await;
+                    woken_by = self.wait_in_line(pull, left).await;
                     let is_short = self.clock.monotonic().since(started) < BACKOFF;
                     short_waits = if is_short { short_waits + 1 } else { 0 };
                 }
@@ -158,11 +144,12 @@ impl QueueManager {
         }
     }
 
-    /// Asks one leader after the other until one has something. An error only if none could be asked.
+    /// Queries one leader after the other until one has records, and fails only if none responds. A group in log order
+    /// queries `only` that leader, if there is one.
     async fn take_from(
         &self,
         context: &Context,
-        leaders: &Leaders,
+        (leaders, only): (&Leaders, Option<NodeId>),
         pull: &Pull,
         records: usize,
     ) -> Result<Vec<Delivery>, Error> {
@@ -174,9 +161,16 @@ impl QueueManager {
         if settings.fair_by.is_some() {
             spread = self.spread(&pull.group, leaders.clone(), pull.side, None).await;
         }
-        let (nodes, first) =
-            (leaders.keys().copied().collect(), self.random.below(leaders.len() as u64) as usize);
-        let turns = priorities.turns(nodes, first, |node| &leaders[node], |_| false);
+        let mut nodes: Vec<NodeId> = leaders.keys().copied().collect();
+        nodes.rotate_left(self.random.below(leaders.len() as u64) as usize);
+        // The turns of tenants assume that all partitions are visited equally often.
+        if settings.fair_by.is_none() && self.random.below(RANDOM_START_EVERY) > 0 {
+            nodes.sort_by_key(|node| *node != self.info.id);
+        }
+        if let Some(only) = only.filter(|_| settings.priority_by.is_none() && settings.fair_by.is_none()) {
+            nodes = vec![only];
+        }
+        let turns = priorities.turns(nodes, 0, |node| &leaders[node], |_| false);
 
         let mut answer = Err(Error::Unavailable("no partition of the topic has a leader now".to_owned()));
         let mut overloaded = None;
@@ -264,25 +258,6 @@ impl QueueManager {
         self.settle(None, group, deliveries.into_iter().map(release).collect()).await.map(drop)
     }
 
-    /// Until one of the leaders says that there may be a record.
-    async fn wait_for_any(&self, leaders: Leaders, pull: &Pull, most: Duration) {
-        let asked = leaders.into_iter().map(|(node, shards)| {
-            let wait = Wait { group: pull.group.clone(), shards, max_wait: most, side: pull.side };
-            Box::pin(async move {
-                let limit = most + self.config.forward_timeout;
-                if let Err(error) = self.send_within(node, wait, limit).await {
-                    tracing::debug!(%node, %error, "cannot wait for records at a partition leader");
-                    tokio::time::sleep(BACKOFF).await;
-                }
-            })
-        });
-        let asked: Vec<_> = asked.collect();
-        if asked.is_empty() {
-            return tokio::time::sleep(BACKOFF).await;
-        }
-        select_all(asked).await;
-    }
-
     /// Leases records of the best partitions, or else of the first ones that have some.
     async fn take_here(&self, mut take: Take) -> Result<Vec<Delivery>, Error> {
         let (group, side, records) = (&take.group, take.side, take.records as usize);
@@ -323,6 +298,9 @@ impl QueueManager {
             };
             let offered = async {
                 let queue = self.queue_partition(shard, group, true).await?;
+                if queue.is_idle(CHECK_INTERVAL) {
+                    return Ok((Offer::new(&queue, &[], (0, 0)), queue));
+                }
                 Ok::<_, Error>((self.offer(&queue, &request).await?, queue))
             };
             match offered.await {
@@ -354,10 +332,13 @@ impl QueueManager {
             }
         }
         let mut is_confirmed = !taken.is_empty();
-        if !is_confirmed {
-            // A deposed leader would report an empty queue while its successor has records.
-            let mut pending = Vec::with_capacity(served.len());
-            for queue in &served {
+        // A deposed leader would report an empty queue while its successor has records. One partition disproves that.
+        for queues in <[_; 2]>::from(served.split_at(served.len().min(1))) {
+            if is_confirmed {
+                break;
+            }
+            let mut pending = Vec::with_capacity(queues.len());
+            for queue in queues {
                 pending.push(queue.confirm_led());
             }
             for confirmed in join_all(pending).await {
@@ -371,56 +352,5 @@ impl QueueManager {
             Some(error) if !is_confirmed => Err(error),
             _ => Ok(taken),
         }
-    }
-
-    /// Answers when one of these partitions may have a record, or after `most`.
-    pub(in crate::queue) async fn wait_here(
-        &self,
-        group: &GroupId,
-        shards: &[ShardId],
-        most: Duration,
-        side: Side,
-    ) -> Result<(), Error> {
-        let _waiting = Waiting::enter(&self.metrics.queue_waiting)?;
-        let begun = self.clock.monotonic();
-        let most = most.min(self.config.fetch_wait_max);
-        let mut queues: Vec<Arc<QueuePartition>> = Vec::with_capacity(shards.len());
-        for shard in shards {
-            queues.push(self.queue_partition(*shard, group, true).await?);
-        }
-        let mut first = None;
-        loop {
-            let watch = Watch::new(&queues, side);
-            for queue in &queues {
-                if self.has_records(queue, side).await? {
-                    return Ok(());
-                }
-            }
-            drop(first.take());
-            let left = most.saturating_sub(self.clock.monotonic().since(begun));
-            if left.is_zero() || self.is_draining() {
-                return Ok(());
-            }
-            first = watch.changed(left).await;
-        }
-    }
-}
-
-/// A worker in the gauge.
-pub(in crate::queue) struct Waiting<'a>(&'a prometheus_client::metrics::gauge::Gauge);
-
-impl<'a> Waiting<'a> {
-    fn enter(gauge: &'a prometheus_client::metrics::gauge::Gauge) -> Result<Self, Error> {
-        if gauge.get() >= WAITING_MAX {
-            return Err(Error::Full { what: "waiting workers on the node", limit: WAITING_MAX as usize });
-        }
-        gauge.inc();
-        Ok(Self(gauge))
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.dec();
     }
 }

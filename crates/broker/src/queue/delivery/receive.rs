@@ -8,16 +8,19 @@ mod take;
 pub(in crate::queue) use take::Round;
 
 use super::filter::check_requested;
-use super::offer::{Offer, Worker};
+use super::offer::Offer;
+use super::pull::RECORDS_MAX;
 use crate::context::Context;
 use crate::queue::QueueManager;
 use crate::queue::partition::QueuePartition;
-use crate::queue::partition::watch::Watch;
+use crate::queue::partition::ahead::WaitingStream;
+use crate::queue::partition::watch::{CHECK_INTERVAL, Watch};
 use crate::queue::table::{Holder, Lease};
 use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{Delivery, Open, StreamOptions};
+use crate::queue::types::worker::Worker;
 use crate::routes::RouteError;
 use bytes::Bytes;
 use flotilla_machine::queue::{Policy, Settings, Settlement};
@@ -31,8 +34,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A stream looks around this often, whatever happens.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// An idle stream requests records this often, so that its worker keeps counting as present. That ends after 10 s.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The most bytes that the tag and the length add to a delivery id in a response.
 const ID_OVERHEAD: usize = 5;
@@ -330,7 +333,11 @@ impl Receiver {
                 return Ok(Event::Cancelled(cancelled));
             }
             if !is_hungry {
-                watch.changed_otherwise(LOOK_EVERY).await;
+                tokio::select! {
+                    biased;
+                    () = watch.changed_otherwise(POLL_INTERVAL) => {}
+                    () = self.until_outdated(false) => {}
+                }
                 continue;
             }
             let (mut reset, scans) = (self.is_idle.subscribe(), self.scan_positions());
@@ -346,10 +353,12 @@ impl Receiver {
                             return Ok(Event::Idle(is_idle));
                         }
                     }
+                    let timeout = self.outranked_backoff().unwrap_or(POLL_INTERVAL);
                     tokio::select! {
                         biased;
-                        woken = watch.changed(self.outranked_backoff().unwrap_or(LOOK_EVERY)) => first = woken,
+                        woken = watch.changed(timeout, self.as_waiting(room)) => first = woken,
                         _ = reset.changed() => {}
+                        () = self.until_outdated(true) => {}
                     }
                 }
                 Ok(records) => {
@@ -361,6 +370,37 @@ impl Receiver {
                 // The next round names the next leader.
                 Err(_) if self.queues.iter().any(|queue| !queue.can_serve()) => {}
                 Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// `None` if the worker may be unable to take a new record.
+    fn as_waiting(&self, room: Room) -> Option<WaitingStream> {
+        let is_free = !self.worker.is_share_consumer
+            && self.options.probe.is_none()
+            && self.outranked_backoff().is_none()
+            && !self.is_suspended()
+            && self.queues.iter().all(|queue| !queue.table.lock().holdings(self.worker.holder).1);
+        is_free.then(|| WaitingStream { worker: self.worker.clone(), credit: room.records.min(RECORDS_MAX) })
+    }
+
+    /// Returns after a change that wakes no waiting stream, such as a shutdown, revoked access, or the end of a tenant's
+    /// backoff. These checks cost much less than a request for records.
+    async fn until_outdated(&self, has_credit: bool) {
+        let has_changed = |queue: &Arc<QueuePartition>| {
+            !self.serves(queue)
+                || queue.table.lock().has_notifications(self.worker.holder)
+                || (has_credit && !queue.is_idle(POLL_INTERVAL))
+        };
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if self.manager.is_draining()
+                || self.manager.recheck(&self.context).is_err()
+                || self.is_suspended()
+                || self.unreported_group().is_some()
+                || self.queues.iter().any(has_changed)
+            {
+                return;
             }
         }
     }
@@ -402,19 +442,20 @@ impl Receiver {
         &self.group
     }
 
-    /// The group's state, if the worker requested it and does not have the current policy.
-    fn group_change(&self) -> Option<Event> {
+    /// The group's state, if the worker requested it and does not have the current one.
+    fn unreported_group(&self) -> Option<(Policy, Settings)> {
         let queue = self.queues.first().filter(|_| self.options.report_group)?;
-        let mut reported = self.reported.lock();
-        let table = queue.table.lock();
-        if reported
-            .as_ref()
-            .is_some_and(|(policy, settings)| policy == table.policy() && settings == table.settings())
-        {
-            return None;
-        }
-        let (policy, settings) = (table.policy().clone(), table.settings().clone());
-        let is_first = reported.replace((policy.clone(), settings.clone())).is_none();
+        let (reported, table) = (self.reported.lock(), queue.table.lock());
+        let is_reported = |(policy, settings): &(Policy, Settings)| {
+            policy == table.policy() && settings == table.settings()
+        };
+        (!reported.as_ref().is_some_and(is_reported))
+            .then(|| (table.policy().clone(), table.settings().clone()))
+    }
+
+    fn group_change(&self) -> Option<Event> {
+        let (policy, settings) = self.unreported_group()?;
+        let is_first = self.reported.lock().replace((policy.clone(), settings.clone())).is_none();
         Some(Event::Group { created: is_first && self.created_group, policy, settings })
     }
 

@@ -9,6 +9,7 @@ use crate::queue::types::names::LETTERS_GROUP;
 use flotilla_filter::Filter;
 use flotilla_machine::queue::{Definition, Refusal, Setting, Settings};
 use flotilla_types::{FeatureLevel, GroupId, ShardId, TopicId};
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 impl QueueManager {
@@ -51,7 +52,7 @@ impl QueueManager {
         let queue = QueuePartition::new(group.clone(), place, led, environment)?;
         queue.inherit_leases(self.config.max_clock_skew)?;
         queue.lease_pending(queue.read_state(|state| state.pending_offsets().collect::<Vec<_>>())?);
-        self.local.served.lock().insert(key, Arc::clone(&queue));
+        self.local.served.lock().entry(shard).or_default().insert(key.1, Arc::clone(&queue));
         self.local.maintenance.notify_one();
         Ok(queue)
     }
@@ -101,10 +102,11 @@ impl QueueManager {
     pub(in crate::queue) async fn forget_queue(&self, queue: &Arc<QueuePartition>) {
         let _takeover = self.local.takeover_lock.lock().await;
         queue.end().await;
-        let key: Key = (queue.id(), queue.group.clone());
-        let mut served = self.local.served.lock();
-        if served.get(&key).is_some_and(|found| Arc::ptr_eq(found, queue)) {
-            served.remove(&key);
+        if let Entry::Occupied(mut groups) = self.local.served.lock().entry(queue.id()) {
+            groups.get_mut().retain(|_, found| !Arc::ptr_eq(found, queue));
+            if groups.get().is_empty() {
+                groups.remove();
+            }
         }
     }
 

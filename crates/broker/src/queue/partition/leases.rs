@@ -5,7 +5,8 @@
 //! A new leader must keep the promised leases, and deliver the other jobs at once. An upper bound on the delivered offsets,
 //! or leases that are replicated after the delivery, would give only one of the two. The cost is a commit before each
 //! response with records or extensions, which is shared with other workers. A worker that alternates between `Pull` and
-//! `Settle` waits for two commits per batch, while a stream with spare credit overlaps them.
+//! `Settle` waits for two commits per batch, while a stream with spare credit overlaps them. The lease of a waiting stream is
+//! committed in the round of its job (`delivery/ahead`).
 //!
 //! The commit is refused outside its leader's term. A later leader converts the end of a lease with its own clock and
 //! twice `max_clock_skew`, limits it to the lease's duration, and adds `reconnect_grace`. Below feature level 16, only the *reach*
@@ -17,17 +18,53 @@ use super::{MAINTENANCE_INTERVAL, QueuePartition};
 use crate::queue::table::{Holder, Lease, NO_STREAM};
 use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
+use crate::queue::types::request::ReleaseUnsent;
+use crate::queue::types::worker::Worker;
 use bytes::Bytes;
 use flotilla_machine::queue::{
     End, LEASE_EXPIRED, LEASE_MAX_MS, LEASE_MIN_MS, Lease as StoredLease, Record, Refusal, Settlement,
 };
-use flotilla_types::{FeatureLevel, LogIndex, Monotonic, Mutant, Offset, planted};
+use flotilla_types::{FeatureLevel, LogIndex, Monotonic, Mutant, Offset, TimestampMs, planted};
 use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
+/// The stored length of a worker's name.
+const NAME_MAX_CHARS: usize = 128;
+
 impl QueuePartition {
+    /// The replicated lease of a delivery, from its start to its end.
+    pub(in crate::queue) fn new_lease(
+        &self,
+        worker: &Worker,
+        (delivered_at, until): (TimestampMs, TimestampMs),
+        confirm_start: bool,
+    ) -> Arc<StoredLease> {
+        Arc::new(StoredLease {
+            term: self.term,
+            holder: worker.holder,
+            worker: worker.name.chars().take(NAME_MAX_CHARS).collect(),
+            delivered_at,
+            until,
+            duration_ms: until.abs_diff(delivered_at),
+            is_unconfirmed: confirm_start || worker.is_share_consumer,
+            sequence: if self.has_level(FeatureLevel::V0_4) { worker.sequence } else { 0 },
+        })
+    }
+
+    /// Has the maintenance task release leases that never reached their worker, also at a later leader.
+    pub(in crate::queue) fn release_unsent(
+        &self,
+        holder: Holder,
+        delivered_at: TimestampMs,
+        records: Vec<(Offset, LogIndex)>,
+    ) {
+        let (group, only) = (self.group.clone(), Some((delivered_at, records)));
+        self.env.unsent.lock().push(ReleaseUnsent { group, shard: self.id(), holder, only });
+        self.env.maintenance.notify_one();
+    }
+
     /// Adds the replicated leases to a new table. This node's clock and the grantor's may each be off by `skew`. The
     /// grace period lets a worker extend a lease that ended during the election.
     pub(in crate::queue) fn inherit_leases(&self, skew: Duration) -> Result<(), Error> {

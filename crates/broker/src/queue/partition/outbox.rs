@@ -1,5 +1,5 @@
-//! Batches the settlements of many workers into few log entries. While proposals are in flight, the next ones
-//! accumulate.
+//! Batches the settlements of many workers into few log entries. They accumulate while proposals are in flight, and while
+//! the thread has other requests to handle. A worker's acknowledgement and its next lease thus share an entry.
 
 use super::QueuePartition;
 use crate::forward::RequestError;
@@ -17,12 +17,30 @@ const IN_FLIGHT_MAX: usize = 4;
 /// The maximum number of queued settlements per group and partition.
 const WAITING_MAX: usize = 50_000;
 
+/// A proposal waits for further settlements for at most this many turns of the scheduler.
+const YIELDS_MAX: usize = 4;
+static KNOB: std::sync::LazyLock<[usize; 2]> = std::sync::LazyLock::new(|| {
+    [("FL_F", IN_FLIGHT_MAX), ("FL_Y", YIELDS_MAX)]
+        .map(|(n, d)| std::env::var(n).map_or(d, |v| v.parse().unwrap_or(1)))
+}); // KNOB
+
 pub(in crate::queue) type SettleResult = Result<Settled, Error>;
 
 #[derive(Debug, Default)]
 pub(in crate::queue) struct Outbox {
     waiting: VecDeque<(Settlement, oneshot::Sender<SettleResult>)>,
     in_flight: usize,
+    /// Whether a task is about to propose the waiting settlements.
+    is_gathering: bool,
+}
+
+impl Outbox {
+    /// Returns whether the caller has to propose the waiting settlements.
+    fn start_gathering(&mut self) -> bool {
+        let starts = !self.is_gathering && self.in_flight < KNOB[0] && !self.waiting.is_empty();
+        self.is_gathering |= starts;
+        starts
+    }
 }
 
 impl QueuePartition {
@@ -77,8 +95,7 @@ impl QueuePartition {
             }
             responses.push(receiver);
         }
-        let starts_flush = outbox.in_flight < IN_FLIGHT_MAX && !outbox.waiting.is_empty();
-        outbox.in_flight += usize::from(starts_flush);
+        let starts_flush = outbox.start_gathering();
         drop(outbox);
         if starts_flush {
             let queue = Arc::clone(self);
@@ -90,16 +107,16 @@ impl QueuePartition {
     /// Proposes one batch after another until the outbox is empty.
     async fn flush(&self) {
         loop {
+            self.gather().await;
             let (decided, responses) = {
                 let mut outbox = self.outbox.lock();
+                outbox.is_gathering = false;
                 if self.is_over.load(Ordering::Acquire) {
                     // The group may have been deleted and recreated, and these settlements must not affect the new one.
                     outbox.waiting.drain(..).for_each(|(_, response)| _ = response.send(Err(Error::Moved)));
-                }
-                if outbox.waiting.is_empty() {
-                    outbox.in_flight -= 1;
                     return;
                 }
+                outbox.in_flight += 1;
                 let count = outbox.waiting.len().min(BATCH_MAX);
                 let (settlements, responses): (Vec<_>, Vec<_>) = outbox.waiting.drain(..count).unzip();
                 // Propose under the lock, so that two settlements of one record are applied in arrival order.
@@ -115,6 +132,23 @@ impl QueuePartition {
                     responses.into_iter().for_each(|response| _ = response.send(Err(error.clone())));
                 }
             }
+            let mut outbox = self.outbox.lock();
+            outbox.in_flight -= 1;
+            if !outbox.start_gathering() {
+                return;
+            }
+        }
+    }
+
+    /// Lets the ready tasks run for as long as they add settlements. A round costs much more than any of them.
+    async fn gather(&self) {
+        let mut before = 0;
+        for _ in 0..KNOB[1] {
+            let waiting = self.outbox.lock().waiting.len();
+            if waiting >= BATCH_MAX || std::mem::replace(&mut before, waiting) == waiting {
+                return;
+            }
+            tokio::task::yield_now().await;
         }
     }
 }

@@ -3,6 +3,7 @@
 //! A record goes to only one worker, so the workers of a partition wait in a queue and a change wakes only the first.
 //! The next worker is woken once the first has reserved its records.
 
+use super::ahead::WaitingStream;
 use super::{QueuePartition, Version};
 use crate::queue::types::request::Side;
 use flotilla_machine::queue::Settings;
@@ -15,6 +16,9 @@ use tokio::sync::{OwnedMutexGuard, watch};
 
 /// The shortest wait for a deadline, even if it has already passed.
 const WAIT_MIN: Duration = Duration::from_millis(1);
+
+/// Requests skip an empty partition for this long after one has found it empty. Waiting streams check their state this often.
+pub(in crate::queue) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A worker is at the head of a partition's waiters while it holds this guard.
 pub(in crate::queue) type First = OwnedMutexGuard<()>;
@@ -44,12 +48,15 @@ impl Watch {
 
     /// Returns when a record may be available, on any change unrelated to records, or after `timeout`. The worker must
     /// hold the returned guard until it has requested records. Dropping the guard wakes the next worker.
-    pub async fn changed(self, timeout: Duration) -> Option<First> {
+    /// While a `stream` is first in line, new records may be leased to it ahead.
+    pub async fn changed(self, timeout: Duration, stream: Option<WaitingStream>) -> Option<First> {
+        let stream = stream.map(Arc::new);
         let any = self.0.into_iter().map(|mut changes| {
+            let stream = stream.clone();
             Box::pin(async move {
                 let queue = Arc::clone(&changes.queue);
                 tokio::select! {
-                    first = queue.wait_for_records(changes.seen, changes.side) => Some(first),
+                    first = queue.wait_for_records(changes.seen, changes.side, stream) => Some(first),
                     () = changes.other() => None,
                 }
             })
@@ -73,6 +80,22 @@ impl Changes {
     }
 }
 
+/// Shows a partition's first waiting stream to its producers, until it is dropped.
+struct Announced<'a>(&'a QueuePartition);
+
+impl<'a> Announced<'a> {
+    fn new(queue: &'a QueuePartition, stream: Arc<WaitingStream>) -> Self {
+        *queue.waiters.stream.lock() = Some(stream);
+        Self(queue)
+    }
+}
+
+impl Drop for Announced<'_> {
+    fn drop(&mut self) {
+        *self.0.waiters.stream.lock() = None;
+    }
+}
+
 async fn first_of<F: Future + Unpin>(
     any: impl ExactSizeIterator<Item = F>,
     timeout: Duration,
@@ -87,18 +110,22 @@ async fn first_of<F: Future + Unpin>(
 impl QueuePartition {
     /// Whether a request within the last `period` has left no record, and nothing would wake a waiting worker since.
     pub(in crate::queue) fn is_idle(&self, period: Duration) -> bool {
-        let (now, version) = (self.env.clock.monotonic(), self.version());
+        let version = Some(self.version());
+        if *self.waiters.empty.lock() != version {
+            return false;
+        }
+        let now = self.env.clock.monotonic();
         let counts_requests = |settings: &Settings| settings.canary.is_some() || settings.max_rate.is_some();
         let is_recent = self.polled_at.lock().is_some_and(|at| now.since(at) < period);
         is_recent
-            && *self.waiters.empty.lock() == Some(version)
             && !counts_requests(self.table.lock().settings())
             && self.next_due(now).is_none_or(|due| due.since(now) > WAIT_MIN)
     }
 
     /// Returns when this worker is first in line and a record may have become available since `seen`.
-    async fn wait_for_records(&self, seen: Version, side: Side) -> First {
+    async fn wait_for_records(&self, seen: Version, side: Side, stream: Option<Arc<WaitingStream>>) -> First {
         let first = Arc::clone(&self.waiters.first[side as usize]).lock_owned().await;
+        let _announced = stream.filter(|_| side == Side::Stable).map(|stream| Announced::new(self, stream));
         let (mut progress, mut ready) = (self.shard.watch_progress(), self.waiters.ready.subscribe());
         loop {
             let version = self.version();

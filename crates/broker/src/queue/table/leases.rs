@@ -42,6 +42,15 @@ impl Table {
         true
     }
 
+    /// Sets the start of a holder's lease to the one that is replicated.
+    pub fn backdate(&mut self, offset: Offset, holder: Holder, delivered_at: TimestampMs) {
+        if let Some(Entry { state: State::Leased(lease), .. }) = self.entries.get_mut(&offset)
+            && lease.holder == holder
+        {
+            lease.delivered_at = delivered_at;
+        }
+    }
+
     /// Counts a release and returns the record's total; 0 if `since` does not name its latest delivery.
     pub fn count_release(&mut self, offset: Offset, since: LogIndex) -> u32 {
         if self.entries.get(&offset).is_none_or(|entry| entry.since != since) {
@@ -196,6 +205,13 @@ impl Table {
         {
             stream.cancelled.push((offset, since));
         }
+    }
+
+    /// Whether a worker has pending notifications.
+    pub fn has_notifications(&self, holder: Holder) -> bool {
+        self.streams
+            .get(&holder)
+            .is_some_and(|stream| !stream.lost.is_empty() || !stream.cancelled.is_empty())
     }
 
     /// Takes a worker's pending notifications of cancelled jobs.

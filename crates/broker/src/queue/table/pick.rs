@@ -4,6 +4,7 @@
 use super::order::PICKED_MAX;
 use super::{Class, Entry, Holder, Lease, NO_STREAM, State, Table};
 use crate::queue::types::request::{Probe, Side, StreamOptions};
+use flotilla_machine::queue::Settings;
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use std::collections::BTreeSet;
@@ -112,6 +113,23 @@ impl Table {
                 entry.batch = size;
             }
         }
+    }
+
+    /// Whether a stream would receive any new records without a delay at once, if they start at `end`. `is_empty` is true
+    /// if the group has no unsettled record.
+    pub fn would_deliver(&self, holder: Holder, (end, records): (Offset, usize), is_empty: bool) -> bool {
+        let Settings { filter, max_rate, canary, max_in_flight_per_tenant, .. } = &self.settings;
+        let is_selective = filter.is_some() || max_rate.is_some() || canary.is_some();
+        let depends_on_others =
+            self.policy.order_by_key || self.settings.is_unique() || max_in_flight_per_tenant.is_some();
+        !is_selective
+            && (!depends_on_others || (is_empty && records == 1))
+            // An only attempt has to be confirmed, or is delivered alone.
+            && self.limits().attempts > 1
+            && self.leases.len() + records <= self.policy.max_in_flight as usize
+            && self.doubtful.is_empty()
+            && !self.may_have_records(end)
+            && self.streams.get(&holder).is_some_and(|stream| stream.breakers.0.is_empty())
     }
 
     /// The number of records that `pick` would lease.

@@ -8,7 +8,7 @@ use crate::queue::partition::read_queue;
 async fn a_group_delivers_the_remaining_records_and_its_start_passes_every_gap() {
     for (shape, remaining) in SHAPES {
         let node = node().await;
-        let queues = QueueManager {
+        let queues = Arc::new(QueueManager {
             core: node.broker.core.clone(),
             log: Arc::new(LogReader::new(Arc::new(reader(&node, thinned(remaining, 1), END)))),
             writer: node.broker.queues.writer.clone(),
@@ -16,7 +16,7 @@ async fn a_group_delivers_the_remaining_records_and_its_start_passes_every_gap()
             groups: node.broker.groups.clone(),
             transactions: node.broker.transactions.clone(),
             local: Local::default(),
-        };
+        });
         let start = || read_queue(&shard(&node), &group(), |queue| queue.start().get());
         let request = || Pull { max_wait: Duration::ZERO, ..pull(100) };
 

@@ -14,7 +14,7 @@ async fn waiting(node: &Node, count: usize) -> JoinSet<Option<First>> {
     let mut workers = JoinSet::new();
     for _ in 0..count {
         let watch = Watch::new(std::slice::from_ref(&queue), Side::Stable);
-        workers.spawn(async move { watch.changed(SOON).await });
+        workers.spawn(async move { watch.changed(SOON, None).await });
     }
     workers
 }

@@ -20,6 +20,8 @@ use std::fmt::Write;
 
 /// The usual size of a record's other fields, and of those of its response.
 const LINE_OVERHEAD: usize = 2048;
+/// A response of up to this size is rendered in place, unless it needs a schema. The pool would cost more than the work.
+const INLINE_MAX_BYTES: usize = 64 << 10;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -186,7 +188,11 @@ pub(super) async fn write_records(
         return Ok(format!("{{\"{field}\":[]{rest}}}\n").into());
     }
     let (name, memory) = (topic.clone(), broker.read_memory().clone());
-    let write = move |converter: &Converter| {
+    let has_subject = broker.routes().topics.get(&topic).is_some_and(|topic| topic.resolved.schema_subject);
+    let is_cheap = !has_subject
+        && records.iter().map(|(record, _)| record.weight()).sum::<usize>() <= INLINE_MAX_BYTES
+        && !records.iter().any(|(record, _)| record.may_name_schema());
+    let write = move |converter: Option<&Converter>| {
         let mut lines =
             records.iter().map(|(record, more)| write_record(converter, &name, record, more.clone()));
         // The first line is extended in place, because only a single record can be large.
@@ -196,10 +202,13 @@ pub(super) async fn write_records(
         json.extend(["]", &rest, "}\n"]);
         memory.track(json.into())
     };
-    broker.with_converter(context, &topic, write).await.map_err(failed)
+    if is_cheap {
+        return Ok(write(None));
+    }
+    broker.with_converter(context, &topic, move |converter| write(Some(converter))).await.map_err(failed)
 }
 
-fn write_record(converter: &Converter, topic: &TopicName, record: &Record, more: Value) -> String {
+fn write_record(converter: Option<&Converter>, topic: &TopicName, record: &Record, more: Value) -> String {
     let mut object = line::to_json(&Fields {
         topic: topic.as_str(),
         partition: record.partition,
@@ -224,7 +233,7 @@ fn write_record(converter: &Converter, topic: &TopicName, record: &Record, more:
     let mut text = String::with_capacity(record.value.as_deref().map_or(0, escaped_bound) + LINE_OVERHEAD);
     write!(text, "{object}").expect("writing to memory cannot fail");
     drop(object);
-    if let Some(Ok(decoded)) = converter.decode_for_export(record) {
+    if let Some(Ok(decoded)) = converter.and_then(|converter| converter.decode_for_export(record)) {
         line::append_decoded(&mut text, &decoded.json);
     }
     text

@@ -1,6 +1,6 @@
 //! Chooses the partition from which a stream receives its next records.
 
-use super::{LOOK_EVERY, Receiver, Room};
+use super::{Receiver, Room};
 use crate::queue::delivery::AcquireRequest;
 use crate::queue::delivery::fairness::Spread;
 use crate::queue::delivery::isolation::{GetLoad, Load};
@@ -9,7 +9,7 @@ use crate::queue::delivery::priorities::{Priorities, Turn};
 use crate::queue::delivery::pull::{RECORDS_MAX, record_budget};
 use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::QueuePartition;
-use crate::queue::partition::watch::First;
+use crate::queue::partition::watch::{CHECK_INTERVAL, First};
 use crate::queue::table::Holder;
 use crate::queue::{Delivery, Error};
 use flotilla_types::TimestampMs;
@@ -95,7 +95,7 @@ impl Receiver {
         // A share session has all partitions of its node, and requests their records in every fetch.
         // A suspension ends only in a round with partitions.
         let skips = self.worker.is_share_consumer && !self.is_suspended();
-        let may_skip = |queue: &QueuePartition| skips && queue.is_idle(LOOK_EVERY);
+        let may_skip = |queue: &QueuePartition| skips && queue.is_idle(CHECK_INTERVAL);
         let mut queues: Vec<_> =
             self.queues.iter().filter(|queue| !may_skip(queue) && is_selected(queue)).cloned().collect();
         let within = self.poll_time();
@@ -139,6 +139,9 @@ impl Receiver {
             } else if round.spread != Spread::default() {
                 // No local event reports the next draw.
                 self.outranked.fetch_max(1, Ordering::Relaxed);
+            }
+            if queue.is_idle(CHECK_INTERVAL) {
+                continue;
             }
             let request = AcquireRequest {
                 holder: self.worker.holder,
