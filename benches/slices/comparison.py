@@ -204,7 +204,7 @@ def main() -> None:
         if results.run["binary"] != _binary_hash():
             raise BenchmarkError(f"{path} has the results of another build")
         measure(results, options, 60 * given.minutes)
-    page_path.with_suffix(".svg").write_text(chart.draw(page.headlines(results)))
+    page_path.with_suffix(".svg").write_text(chart.draw(page.charted(results)))
     page_path.write_text(page.page(results, page_path.with_suffix(".svg").name))
     if is_published:
         README.write_text(page.with_headlines(README.read_text(), results))

@@ -9,14 +9,15 @@ from .estimates import estimate, number
 from .peers import PEERS
 from .processes import BenchmarkError
 from .results import FEATURES, FLOTILLA, MARKS, Cell, Results, Row
-from .workloads import COUNTS, IDLE_PARTITIONS, LATENCY_RATE, OUTAGE_RATE, PERF_TEST_RECORDS, WORKLOADS
+from .workloads import COUNTS, IDLE_PARTITIONS, LATENCY_RATE, OUTAGE_RATE, PERF_TEST_RECORDS, WORKERS, WORKLOADS
 
 BEGIN, END = "<!-- headlines: written by scripts/bench -->", "<!-- end of headlines -->"
 LINE_WIDTH = 128
-# Their first figures are in the README and in the chart, together with any figure in which another server wins.
-HEADLINES = {"produce", "perf-test", "producers-100", "producers-1000", "transactions", "read", "latency", "queue"}
-HEADLINES |= {"silent", "killed", "memory"}
-COSTS = ("produce", "producers-100", "producers-1000", "transactions", "read", "queue")
+# The README has their first figures. Another server wins the latency.
+HEADLINES = ("produce", "latency", "queue", "killed")
+# The chart has their first figures, and any figure in which another server wins.
+CHARTED = {*HEADLINES, "perf-test", "producers-100", "producers-1000", "transactions", "read", "queue-1", "silent", "memory"}
+COSTS = ("produce", "producers-100", "producers-1000", "transactions", "read", "queue", "queue-1")
 
 # The heading, the workloads and the caption of each table.
 SECTIONS = (
@@ -41,11 +42,12 @@ SECTIONS = (
     ),
     (
         "Work queues",
-        ("queue", "delivery"),
+        ("queue", "queue-1", "single", "single-http", "deep", "delivery"),
         (
-            "One queue has 50 workers, each with up to 40 jobs. For the rate, a job is complete when the server confirms the worker's "
-            f"acknowledgement or, in RabbitMQ, when that is sent. Latency is measured at {LATENCY_RATE} jobs/s. Kafka's share groups "
-            "are not measured."
+            f"One queue has {WORKERS} workers, each with up to 40 jobs, and one batching producer. With single jobs, {WORKERS} producers "
+            "each wait until their job is complete, and each worker has one job. Workers connect to the leader, but Flotilla's HTTP "
+            "clients to all nodes. A job is complete when the server confirms the worker's acknowledgement or, in RabbitMQ, when that "
+            f"is sent. Latency is measured at {LATENCY_RATE} jobs/s. Kafka's share groups are not measured."
         ),
     ),
     (
@@ -103,12 +105,12 @@ def page(results: Results, chart: str) -> str:
     return "\n\n".join(blocks) + "\n"
 
 
-def headlines(results: Results) -> list[Row]:
+def charted(results: Results) -> list[Row]:
     rows = [row for _, workloads, _ in SECTIONS for name in workloads for row in results.rows() if row.workload == name]
     return [
         row
         for row in rows
-        if (row.workload in HEADLINES and row.figure == WORKLOADS[row.workload].figures[0])
+        if (row.workload in CHARTED and row.figure == WORKLOADS[row.workload].figures[0])
         or any(cell.winner == "peer" for cell in row.cells.values())
     ]
 
@@ -123,11 +125,12 @@ def split_readme(readme: str) -> tuple[str, str]:
 
 
 def with_headlines(readme: str, results: Results) -> str:
-    rows, (before, after) = headlines(results), split_readme(readme)
+    firsts = [(name, WORKLOADS[name].figures[0]) for name in HEADLINES]
+    rows = [row for first in firsts for row in results.rows() if (row.workload, row.figure) == first]
+    before, after = split_readme(readme)
     link = "[Benchmarks](docs/reference/benchmarks.md) has the confidence intervals, the settings and the method."
     text = _wrap(f"{_conditions(results)} {READING.format(interval='')} {link}")
-    chart = "![Flotilla's advantage over each server](docs/reference/benchmarks.svg)"
-    return before + "\n\n".join([BEGIN, text, _figures(results, rows, has_intervals=False), *_notes(rows), chart, END]) + after
+    return before + "\n\n".join([BEGIN, text, _figures(results, rows, has_intervals=False), *_notes(rows), END]) + after
 
 
 def _conditions(results: Results) -> str:

@@ -87,7 +87,11 @@ def _waiting(options: Options, cluster: Cluster) -> Iterator[tuple[str, float]]:
                 if _run_job(request, topic):
                     finished.put(None)
 
-    with cluster.temporary_topic(PARTITIONS) as topic, _connect(cluster, 0) as request, ThreadPoolExecutor(WAITING_PULLS) as pool:
+    with (
+        cluster.temporary_topic(PARTITIONS) as topic,
+        _connect(cluster, 0) as request,
+        ThreadPoolExecutor(WAITING_PULLS) as pool,
+    ):
         cluster.flotilla("queue", "create", topic, "-g", topic)
         workers = pool.map(work, range(WAITING_PULLS))
         try:

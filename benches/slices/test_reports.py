@@ -115,17 +115,19 @@ class Comparison(unittest.TestCase):
         for expected in (*(workload.title for workload in WORKLOADS.values()), *MARKS):
             self.assertIn(expected, text)
         self.assertNotIn("Failed", text)
-        ElementTree.fromstring(chart.draw(page.headlines(self.results)))
+        ElementTree.fromstring(chart.draw(page.charted(self.results)))
 
-    def test_the_readme_shows_every_figure_in_which_another_server_wins(self) -> None:
+    def test_the_readme_has_the_headlines_and_the_chart_every_figure_in_which_another_server_wins(self) -> None:
+        self.add("kafka-fsync", "produce", [200, 200, 200])
         self.add("kafka-fsync", "produce-1", [200, 200, 200])
         self.add("kafka-fsync", "produce-small", [50, 50, 50])
         self.add("rabbit", "latency", [200, 200, 200])
         self.add("rabbit", "queue", [50, 100, 200])
+        self.assertEqual([row.workload for row in page.charted(self.results)], ["produce", "produce-1", "latency", "queue"])
         readme = page.with_headlines(f"before\n{page.BEGIN}\nstale\n{page.END}\nafter\n", self.results)
         for expected in ("**200†‡ · 0.500×**", "| 200†‡§ · 2.00× |", "≈1.00×"):
             self.assertIn(expected, readme)
-        for unexpected in ("100 bytes", "stale"):
+        for unexpected in ("one partition", "100 bytes", "p99", "stale"):
             self.assertNotIn(unexpected, readme)
         self.assertEqual(page.split_readme(readme), ("before\n", "\nafter\n"))
         self.assertEqual(page.with_headlines(readme, self.results), readme)
