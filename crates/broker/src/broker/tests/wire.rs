@@ -438,7 +438,12 @@ impl Samples {
         self.add("SetQueueGroup", of::<queue::manager::registry::SetQueueGroup>(record), true);
         self.add(
             "Queue.Wait",
-            pull::wait::Wait { group: group(), shards: vec![shard], max_wait: secs(5), side: queue::Side::Stable },
+            pull::wait::Wait {
+                group: group(),
+                shards: vec![shard],
+                max_wait: secs(5),
+                side: queue::Side::Stable,
+            },
             (),
         );
         let settlement = json!({"id": "AQID", "outcome": "Retry", "delay": secs(2), "reason": "busy", "unprocessed": true});

@@ -3,7 +3,7 @@
 //! The node queries the leaders of the topic's partitions in turn, usually starting with itself. Only a response that reaches
 //! the worker may hold leases, so it first takes the ready records, and otherwise waits without a lease (`wait`).
 
-pub(in crate::queue) mod wait;
+pub(crate) mod wait;
 
 use super::AcquireRequest;
 use super::fairness::Spread;
