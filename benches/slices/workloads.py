@@ -31,7 +31,7 @@ OUTAGE_RATE = 200
 IDLE_PARTITIONS = 100
 PERF_TEST_RECORDS = 100_000
 FILL_SECONDS_MAX = 10
-DEEP_JOBS = 200_000
+DEEP_JOBS = 100_000
 # Records in flight to all queues. RabbitMQ is slower with 1,000 to each of 12.
 RABBIT_WINDOW = 2400
 

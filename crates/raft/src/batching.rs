@@ -31,8 +31,6 @@ impl Drop for SameRound<'_> {
     }
 }
 
-static KNOB: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::env::var("FL_G").is_ok()); // KNOB
-
 impl Shard {
     /// Starts a group of proposals that should commit together.
     pub fn same_round(&self) -> SameRound<'_> {
@@ -50,7 +48,7 @@ impl Shard {
         if !is_full && gate.holds > 0 {
             return;
         }
-        if !is_full && (bytes > 0 || *KNOB) && (gate.is_gathering || is_busy()) {
+        if !is_full && bytes > 0 && (gate.is_gathering || is_busy()) {
             let is_first = !std::mem::replace(&mut gate.is_gathering, true);
             drop(gate);
             self.links.gathering.add(self, is_first, bytes);

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The target is this much longer than a commit takes without a backlog.
-const QUEUE_TIME: Duration = Duration::from_millis(100);
+const QUEUE_TIME: Duration = Duration::from_millis(50);
 /// An unused window returns to its initial size, so that a disk which has become slow is not flooded.
 const INITIAL_BYTES: usize = 1 << 20;
 const MIN_BYTES: usize = 128 << 10;
@@ -29,10 +29,6 @@ const ROUND_MIN: Duration = Duration::from_millis(20);
 /// If no batch completes for this long, or for four commit times, the proposed ones no longer count. Their partitions may
 /// have lost their majority. The disk may also be very slow, so the window starts again from its minimum.
 const STALL_MIN: Duration = Duration::from_secs(1);
-
-static KNOB: std::sync::LazyLock<Duration> = std::sync::LazyLock::new(|| {
-    std::env::var("FL_QT").map_or(QUEUE_TIME, |v| Duration::from_millis(v.parse().unwrap_or(1)))
-}); // KNOB
 
 #[derive(Debug)]
 pub(crate) struct Window {
@@ -160,7 +156,7 @@ impl Ticket {
             let round = std::mem::replace(&mut state.round, next);
             drop(state);
             if let Some(base) = base_time(&self.window.voters) {
-                self.window.state.lock().adjust(&round, base + *KNOB);
+                self.window.state.lock().adjust(&round, base + QUEUE_TIME);
             }
         }
     }

@@ -19,10 +19,6 @@ const WAITING_MAX: usize = 50_000;
 
 /// A proposal waits for further settlements for at most this many turns of the scheduler.
 const YIELDS_MAX: usize = 4;
-static KNOB: std::sync::LazyLock<[usize; 2]> = std::sync::LazyLock::new(|| {
-    [("FL_F", IN_FLIGHT_MAX), ("FL_Y", YIELDS_MAX)]
-        .map(|(n, d)| std::env::var(n).map_or(d, |v| v.parse().unwrap_or(1)))
-}); // KNOB
 
 pub(in crate::queue) type SettleResult = Result<Settled, Error>;
 
@@ -37,7 +33,7 @@ pub(in crate::queue) struct Outbox {
 impl Outbox {
     /// Returns whether the caller has to propose the waiting settlements.
     fn start_gathering(&mut self) -> bool {
-        let starts = !self.is_gathering && self.in_flight < KNOB[0] && !self.waiting.is_empty();
+        let starts = !self.is_gathering && self.in_flight < IN_FLIGHT_MAX && !self.waiting.is_empty();
         self.is_gathering |= starts;
         starts
     }
@@ -143,7 +139,7 @@ impl QueuePartition {
     /// Lets the ready tasks run for as long as they add settlements. A round costs much more than any of them.
     async fn gather(&self) {
         let mut before = 0;
-        for _ in 0..KNOB[1] {
+        for _ in 0..YIELDS_MAX {
             let waiting = self.outbox.lock().waiting.len();
             if waiting >= BATCH_MAX || std::mem::replace(&mut before, waiting) == waiting {
                 return;
