@@ -14,7 +14,7 @@ from typing import Any
 from .backlog import Client, start_clusters
 from .cluster import NODES, Cluster
 from .consumers import NONE, consuming
-from .method import Figures, Options
+from .method import Figures, Options, alternate
 from .processes import TIMEOUT_SECONDS, BenchmarkError, cpu_seconds, wait_until
 from .workloads import Subject
 
@@ -110,20 +110,24 @@ def _waiting(options: Options, cluster: Cluster) -> Iterator[tuple[str, float]]:
 
 
 def _schemas(options: Options, cluster: Cluster) -> Iterator[tuple[str, float]]:
-    def read_cost() -> float:
-        used = cpu_seconds(cluster.pids)
-        for _ in range(options.size(4000, quick=200)):
-            request(f"/v1/topics/{topic}/records?from=start&limit=1")
-        return cpu_seconds(cluster.pids) - used
+    """Alternates with a second cluster, which has no schemas."""
+
+    def read_cost(subject: Cluster) -> float:
+        with subject.temporary_topic(1) as topic, _connect(subject, subject.leader_ids(topic)[0] - 1) as request:
+            _send(request, topic, [0])
+            used = cpu_seconds(subject.pids)
+            for _ in range(options.size(2000, quick=200)):
+                request(f"/v1/topics/{topic}/records?from=start&limit=1")
+            return cpu_seconds(subject.pids) - used
 
     count = options.size(1500, quick=50)
-    with cluster.temporary_topic(1) as topic, _connect(cluster, cluster.leader_ids(topic)[0] - 1) as request:
-        _send(request, topic, [0])
-        without = read_cost()
+    with options.run("memory") as run, _connect(cluster, 0) as request:
         for number in range(count):
             schema = {"type": "fixed", "name": f"F{number}", "size": 1}
             request(f"/subjects/unrelated-{number}/versions", schema=json.dumps(schema))
-        yield f"CPU time of an HTTP read beside {count:,} schemas, relative to none", read_cost() / without
+        subjects = [cluster, Cluster(run, cluster.build, options.conditions, "anywhere")]
+        beside, without = alternate(subjects, options.size(6, quick=1), read_cost).values()
+    yield f"CPU time of an HTTP read beside {count:,} schemas, relative to none", sum(beside) / sum(without)
 
 
 def _idle(options: Options, cluster: Cluster) -> Iterator[tuple[str, float]]:
