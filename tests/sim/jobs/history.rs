@@ -84,6 +84,13 @@ impl History {
 
     fn check_end(&self, job: &Job, state: JobState) -> Option<&'static str> {
         let is_delivered = self.leases.iter().any(|lease| lease.position == job.position);
+        // After a change of the filter, the state does not distinguish finished jobs from skipped ones.
+        let state = match state {
+            JobState::Settled | JobState::Skipped if self.excluded_key.is_some() => {
+                if self.acknowledged.contains_key(&job.position) { JobState::Finished } else { JobState::Skipped }
+            }
+            state => state,
+        };
         let has_cause = match state {
             JobState::Finished => self.acknowledged.contains_key(&job.position),
             JobState::Cancelled => {
