@@ -6,7 +6,7 @@ use super::*;
 use crate::queue::partition::read_queue;
 use flotilla_types::record::field::DELIVER_AT_MS;
 use flotilla_types::{Clock, ProducerEpoch, ProducerId, ProducerStamp, Selector, Sequence};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 /// Longer than an unused lease is kept.
 const LATER: Duration = Duration::from_secs(2);
@@ -19,9 +19,10 @@ async fn node_for(policy: Policy) -> Node {
 }
 
 /// A stream that is first in line. The task returns its next records.
-async fn waiting(broker: &Broker, member: &str, credit: usize) -> JoinHandle<Result<Vec<Delivery>, Error>> {
+async fn waiting(broker: &Broker, member: &str, credit: usize) -> JoinSet<Result<Vec<Delivery>, Error>> {
     let stream = broker.receive(&context(), open(member, Vec::new())).await.unwrap();
-    let task = tokio::spawn(async move {
+    let mut task = JoinSet::new();
+    task.spawn(async move {
         match stream.next(Room { records: credit, bytes: 1 << 20 }).await? {
             Event::Records(records) => Ok(records),
             other => panic!("{other:?}"),
@@ -70,7 +71,7 @@ async fn only_records_that_the_stream_will_receive_are_leased_ahead() {
         }
         let worker = waiting(&node.broker, "a", credit).await;
         append(&node, &keys.chars().map(|key| keyed(&key.to_string())).collect::<Vec<_>>()).await;
-        let jobs = worker.await.unwrap().unwrap();
+        let jobs = worker.join_all().await.remove(0).unwrap();
         let promised: Vec<_> = jobs.iter().map(|job| ("a".to_owned(), job.lease_expires)).collect();
         assert_eq!((jobs.len(), leases(&node.broker)), (received, promised), "{case}");
         tokio::time::sleep(LATER).await;
@@ -101,7 +102,7 @@ async fn a_refused_duplicate_or_delayed_batch_leaves_no_lease() {
     assert_eq!((leases(&node.broker), counts(&node.broker)), (Vec::new(), (0, 0)));
 
     append(&node, &[keyed("a")]).await;
-    assert_eq!(offsets(&worker.await.unwrap().unwrap()), [2]);
+    assert_eq!(offsets(&worker.join_all().await.remove(0).unwrap()), [2]);
     assert_eq!(counts(&node.broker), (1, 0));
 }
 
@@ -111,7 +112,7 @@ async fn the_job_of_a_stream_that_vanishes_goes_to_one_other_worker_without_losi
         let node = node_for(Policy::default()).await;
         let worker = waiting(&node.broker, "a", 1).await;
         let pending = node.begin(batch(&topic(), &["job"], None)).await;
-        worker.abort();
+        drop(worker);
         pending.await.unwrap();
         until("the lease", async || leases(&node.broker).pop()).await;
         if !is_taken_at_once {
@@ -144,7 +145,7 @@ async fn a_lease_ahead_needs_a_majority_and_outlasts_its_leader() {
         let request = batch(&topic(), &["job"], None);
         let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
         assert_eq!(broker.produce(&context(), request, permit).await.await.is_ok(), is_committed);
-        let received = worker.await.unwrap();
+        let received = worker.join_all().await.remove(0);
         assert_eq!((received.is_ok(), counts(broker).0), (is_committed, u64::from(is_committed)));
 
         cluster.silence(leader);
