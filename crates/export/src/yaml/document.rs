@@ -2,7 +2,7 @@
 //! converted.
 //!
 //! The parser returns a scalar's text only if the caller expects a scalar, and a position only with an error. A first pass
-//! therefore finds the kind of each node, a second builds the tree, and [`line`] repeats the first until a given node.
+//! therefore finds the kind of each node, a second builds the tree, and [`line()`] repeats the first until a given node.
 
 use flotilla_types::text::lookalike_hint;
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
