@@ -87,7 +87,11 @@ impl History {
         // After a change of the filter, the state does not distinguish finished jobs from skipped ones.
         let state = match state {
             JobState::Settled | JobState::Skipped if self.excluded_key.is_some() => {
-                if self.acknowledged.contains_key(&job.position) { JobState::Finished } else { JobState::Skipped }
+                if self.acknowledged.contains_key(&job.position) {
+                    JobState::Finished
+                } else {
+                    JobState::Skipped
+                }
             }
             state => state,
         };
