@@ -2,8 +2,6 @@
 //! after its sync. Directories are made under the working directory, so that a memory file system is not
 //! measured by mistake.
 
-#![allow(missing_docs, reason = "what the macros make is not read by people")]
-
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main};
 use flotilla_store::{

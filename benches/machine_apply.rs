@@ -1,7 +1,5 @@
 //! The rules of a partition: a committed batch applied, by what its producer promises.
 
-#![allow(missing_docs, reason = "what the macros make is not read by people")]
-
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use flotilla_machine::{Append, Command, Kind, Shard};
 use flotilla_types::batch::{BatchHeader, ProducerStamp};

@@ -1,7 +1,5 @@
 //! Placement and planning for 200,000 partitions on 100 nodes in three uneven racks.
 
-#![allow(missing_docs, reason = "criterion's macros generate undocumented items")]
-
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
 use flotilla_broker::testing::PlacementModel;
 use flotilla_types::NodeId;

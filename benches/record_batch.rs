@@ -1,8 +1,6 @@
 //! What a leader does with every batch before it proposes: check its checksum, walk the records, and
 //! decompress where it must.
 
-#![allow(missing_docs, reason = "what the macros make is not read by people")]
-
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use flotilla_types::batch::{BatchHeader, Compression};
 use flotilla_types::compression::{compress, decompress};

@@ -1,7 +1,5 @@
 //! Recent batches in memory: added by the applier, and read by those near the end.
 
-#![allow(missing_docs, reason = "what the macros make is not read by people")]
-
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use flotilla_broker::Metrics;

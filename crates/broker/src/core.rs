@@ -82,7 +82,6 @@ pub(crate) const LETTERS_GROUP: &str = "__dead_letters";
 /// This node, and the cluster it was configured for.
 #[derive(Clone, Debug)]
 pub struct NodeInfo {
-    /// This node.
     pub id: NodeId,
     /// The cluster it was configured for.
     pub cluster: ClusterId,
@@ -99,7 +98,6 @@ pub struct NodeInfo {
 pub struct Serving {
     /// All shards of this node.
     pub host: Arc<Host>,
-    /// Their store.
     pub store: Arc<dyn Store>,
 }
 

@@ -71,7 +71,6 @@ pub enum ForwardError {
     /// It was not sent.
     #[error("node {node} cannot be reached: {why}")]
     Unreachable {
-        /// Which node.
         node: NodeId,
         /// For people.
         why: String,
@@ -79,7 +78,6 @@ pub enum ForwardError {
     /// It was sent, but no answer came: the outcome is unknown.
     #[error("node {node} did not respond: {why}")]
     NoAnswer {
-        /// Which node.
         node: NodeId,
         /// For people.
         why: String,
@@ -89,7 +87,6 @@ pub enum ForwardError {
 /// Sends requests to other nodes.
 #[derive(Debug)]
 pub(crate) struct Peers {
-    /// This node.
     node: NodeId,
     forward: Arc<dyn Forward>,
     clock: Arc<dyn Clock>,

@@ -53,9 +53,7 @@ pub struct ScheduleSpec {
     pub recurrence: Recurrence,
     /// The key of its records.
     pub key: Option<Vec<u8>>,
-    /// Their value.
     pub value: Option<Vec<u8>>,
-    /// Their headers.
     pub headers: Vec<(String, Vec<u8>)>,
     /// Each record expires this long after it was produced.
     #[serde(default, skip_serializing_if = "Option::is_none")]

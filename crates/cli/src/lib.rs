@@ -19,8 +19,6 @@
 //!   record is acknowledged at the same point (`queue::receive`).
 //! - A load test fails when an acknowledged record is lost, repeated or out of order (`load::check::tests`).
 
-#![allow(missing_docs, reason = "an internal crate: clap turns doc comments into help text")]
-
 #[macro_use]
 mod stderr;
 

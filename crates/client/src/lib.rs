@@ -44,6 +44,8 @@
 //! # Ok(()) }
 //! ```
 
+#![warn(missing_docs)]
+
 mod addresses;
 pub mod admin;
 mod batch_reader;

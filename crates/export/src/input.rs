@@ -38,7 +38,6 @@ pub struct ValueInfo {
 
 /// A record to produce.
 #[derive(Debug)]
-#[allow(missing_docs, reason = "the fields are those of a record in the API")]
 pub struct Input {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,

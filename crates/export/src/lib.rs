@@ -19,7 +19,6 @@ use flotilla_types::{Offset, PartitionId, ProducerEpoch, ProducerId, Term, Times
 
 /// The fields of a stored record.
 #[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the fields are those of a record in the API")]
 pub struct Fields<'a> {
     pub topic: &'a str,
     pub partition: PartitionId,

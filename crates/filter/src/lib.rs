@@ -19,6 +19,8 @@
 //! for errors, but a missing routing key is the empty key, as in AMQP, or the pattern `#` would skip records. This is a
 //! separate crate so that `types` and `machine` do not depend on a regular expression engine.
 
+#![warn(missing_docs)]
+
 mod error;
 mod expression;
 pub mod key_hash;

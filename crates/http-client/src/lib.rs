@@ -41,11 +41,9 @@ pub struct Headers<'a> {
 /// A complete response.
 #[derive(Debug)]
 pub struct Response {
-    /// The status code.
     pub status: StatusCode,
     /// The target of a redirect, which may be relative: see [`Url::join`].
     pub redirect: Option<String>,
-    /// The body.
     pub body: Bytes,
 }
 

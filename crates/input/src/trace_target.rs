@@ -25,11 +25,8 @@ impl fmt::Display for Target {
 /// Where a record is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordPosition {
-    /// Its topic.
     pub topic: TopicName,
-    /// Its partition.
     pub partition: PartitionId,
-    /// Its offset.
     pub offset: Offset,
 }
 

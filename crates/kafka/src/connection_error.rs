@@ -23,7 +23,6 @@ pub enum ConnectionError {
         size: usize,
         /// The unit of the size and the limit.
         unit: &'static str,
-        /// The limit.
         limit: usize,
     },
     /// The request cannot be decoded.

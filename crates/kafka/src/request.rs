@@ -47,7 +47,6 @@ pub fn validate_request(frame: Bytes) -> Result<(), ConnectionError> {
 
 /// The requests of a supported API.
 pub struct RequestLayout {
-    /// The API's key.
     pub key: ApiKey,
     /// The API's name.
     pub name: &'static str,

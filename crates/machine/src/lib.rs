@@ -28,8 +28,6 @@
 //! - Applying a group's command reads its own shard only (`tests/groups/topic_metadata.rs`).
 //! - A command that decodes encodes to the same bytes, in every build (`testdata/commands.golden`).
 
-#![allow(missing_docs, reason = "an internal crate: a comment says what the name cannot")]
-
 pub mod chain;
 pub mod command;
 pub mod controller;

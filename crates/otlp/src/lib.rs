@@ -18,6 +18,8 @@
 //! - What is sent of metrics is what the page shows; a line of it that is not understood is an error that names it
 //!   (`metrics::page::tests`, `metrics::convert::tests`).
 
+#![warn(missing_docs)]
+
 mod channel;
 mod config;
 mod convert;

@@ -14,6 +14,8 @@
 //!   two look the same, and a batch must stay the bytes that its checksum covers (`tests/generated.rs`).
 //! - Conversions to `types` and back are lossless (`convert` tests).
 
+#![warn(missing_docs)]
+
 /// The public API, package `flotilla.v1`.
 #[allow(missing_docs, clippy::all, clippy::pedantic)]
 pub mod v1 {

@@ -53,8 +53,6 @@
 //!   generation reaches consensus (`tests/generations.rs`).
 //! - Nothing above the node's feature level is proposed, applied or sent (`level::tests`).
 
-#![allow(missing_docs, reason = "an internal crate: a comment says what the name cannot")]
-
 mod applier;
 mod barrier;
 mod batching;

@@ -36,9 +36,7 @@ const OLDEST_WIRE_VERSION: u32 = 1;
 /// This node's identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Its cluster.
     pub cluster: ClusterId,
-    /// Its id.
     pub node: NodeId,
     /// Its data directory.
     pub store: StoreId,
@@ -77,7 +75,6 @@ pub enum Refused {
         node: u32,
         /// The node that is meant.
         wanted: u32,
-        /// This node's id.
         ours: NodeId,
     },
     /// Two processes with one id.
@@ -99,7 +96,6 @@ pub enum Refused {
         "node {node} comes with store {theirs}, it is known with store {ours}: its data directory was lost or replaced"
     )]
     Store {
-        /// The node.
         node: NodeId,
         /// As sent.
         theirs: StoreId,

@@ -23,8 +23,6 @@
 //! - A repair never restores an entry that was purged, truncated or destroyed (`tests::repair`).
 //! - A chunk is visible only when it is durable, and no unverified byte of it is returned (`tests::chunks`).
 
-#![allow(missing_docs, reason = "an internal crate: a comment says what the name cannot")]
-
 #[cfg(feature = "rocks")]
 pub mod aside;
 #[cfg(feature = "rocks")]

@@ -17,6 +17,8 @@
 //! - No certificate in a file is skipped without an error or a warning (`files::tests`).
 //! - No error has a byte of a key (`files::tests`).
 
+#![warn(missing_docs)]
+
 mod acceptor;
 mod algorithm;
 mod certificate;

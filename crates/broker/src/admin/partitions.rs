@@ -19,11 +19,8 @@ use std::time::Duration;
 /// How a partition stands.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionState {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partition.
     pub partition: PartitionId,
-    /// Its shard.
     pub shard: ShardId,
     /// The leader, if known.
     pub leader: Option<NodeId>,
@@ -54,7 +51,6 @@ pub struct PartitionState {
 /// One replica.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Replica {
-    /// On which node.
     pub node: NodeId,
     /// What it does.
     pub role: Role,
@@ -78,7 +74,6 @@ pub struct Filter {
     pub under_replicated: bool,
     /// A replica is on this node.
     pub node: Option<NodeId>,
-    /// Of this topic.
     pub topic: Option<TopicName>,
 }
 
@@ -120,7 +115,6 @@ impl FromStr for Filter {
 /// A page of partitions.
 #[derive(Clone, Debug, Default)]
 pub struct ListPartitions {
-    /// Which.
     pub filter: Filter,
     /// At most this many; 0 = 500, never more than 1000.
     pub page_size: u32,

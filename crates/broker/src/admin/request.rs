@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 /// A topic as an administrator sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Topic {
-    /// Its name.
     pub name: TopicName,
     /// Its id. `TopicId(0)` in a dry run of a creation.
     pub id: TopicId,
@@ -32,13 +31,11 @@ pub struct Topic {
 /// A topic to make.
 #[derive(Clone, Debug)]
 pub struct CreateTopic {
-    /// Its name.
     pub name: TopicName,
     /// 0 = the default.
     pub partition_count: u32,
     /// 0 = the default.
     pub replication_factor: u32,
-    /// Its settings.
     pub config: TopicSettings,
     /// Free to use; at most 64 of 1024 bytes each.
     pub labels: BTreeMap<String, String>,
@@ -70,7 +67,6 @@ pub struct TopicPage {
 /// `labels`, `partition_count`, `replication_factor`. Empty = all of config and labels, and the partition count if it is not 0.
 #[derive(Clone, Debug)]
 pub struct UpdateTopic {
-    /// Which topic.
     pub name: TopicName,
     /// Refuses a topic that was deleted and made again.
     pub id: Option<TopicId>,
@@ -91,9 +87,7 @@ pub struct UpdateTopic {
 /// Removes records before an offset.
 #[derive(Clone, Debug)]
 pub struct Trim {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partition.
     pub partition: PartitionId,
     /// First offset to keep; `None` = remove all there is.
     pub before: Option<Offset>,
@@ -102,10 +96,7 @@ pub struct Trim {
 /// A trim that failed.
 #[derive(Clone, Debug)]
 pub struct TrimFailed {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partition.
     pub partition: PartitionId,
-    /// Why.
     pub failure: Failure,
 }

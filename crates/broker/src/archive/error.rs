@@ -23,7 +23,6 @@ pub enum Error {
         .recorded.as_ref().map_or("has not recorded one yet".to_owned(), |url| format!("uses {url}"))
     )]
     OtherUrl {
-        /// The node.
         node: NodeId,
         /// Its URL.
         own: String,
@@ -67,12 +66,7 @@ pub enum Error {
         "restore point {point} requires feature level {level}, but this build supports {}; use a newer build",
         FeatureLevel::LATEST
     )]
-    LevelTooHigh {
-        /// Its number.
-        point: u64,
-        /// Its level.
-        level: FeatureLevel,
-    },
+    LevelTooHigh { point: u64, level: FeatureLevel },
     /// No restore point matches.
     #[error("{0}")]
     NoPoint(String),

@@ -118,7 +118,6 @@ pub struct PointSummary {
     pub time: TimestampMs,
     /// The archived topics.
     pub topics: u32,
-    /// Their partitions.
     pub partitions: u32,
     /// The shards that are absent or outdated. 0 in a complete point.
     pub partial_shards: u32,

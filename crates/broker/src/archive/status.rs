@@ -61,7 +61,6 @@ pub struct RestoreStatus {
     pub source_cluster: ClusterId,
     /// The number of the restore point.
     pub point: u64,
-    /// Its time.
     pub time: TimestampMs,
     /// The restored partitions.
     pub partitions: u32,

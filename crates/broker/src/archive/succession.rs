@@ -34,7 +34,6 @@ struct Retired {
 /// A cluster that has taken over from another, or is about to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Successor {
-    /// Its id.
     pub cluster: ClusterId,
     /// The node that restores the point.
     pub node: NodeId,

@@ -21,7 +21,6 @@ const PROBLEMS_MAX: usize = 100;
 /// The result of checking some shards of a restore point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifyPage {
-    /// The point.
     pub point: PointSummary,
     /// The shards that were checked completely, in this page and earlier ones.
     pub shards_done: u32,

@@ -43,7 +43,6 @@ type Reading<'r> = (Decoded, Option<value::Encoded<'r>>);
 /// A registered version, displayed as `SUBJECT@VERSION`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaName {
-    /// The schema id.
     pub id: i32,
     /// A subject that has the schema: preferably the topic's own, or else one of its extra subjects.
     pub subject: SubjectName,
@@ -56,7 +55,6 @@ pub struct SchemaName {
 pub struct Decoded {
     /// The serialized document.
     pub json: String,
-    /// The schema.
     pub schema: SchemaName,
     /// The schema's format.
     pub format: Format,
@@ -73,7 +71,6 @@ pub struct Encoded {
     pub batch_schema_id: Option<i32>,
     /// The content of the header [`VALUE_SCHEMA_ID`], which the record must not have otherwise.
     pub header: Option<Vec<u8>>,
-    /// The schema.
     pub schema: SchemaName,
 }
 

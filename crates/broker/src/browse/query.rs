@@ -18,7 +18,6 @@ pub const SEARCH_MAX_BYTES: usize = 1024;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Query {
-    /// The topic.
     pub topic: TopicName,
     /// Rejects a topic that was deleted and created again.
     pub topic_id: Option<TopicId>,
@@ -69,7 +68,6 @@ impl Query {
 /// A range of a partition. It is clamped to the offsets that exist.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Selection {
-    /// The partition.
     pub partition: PartitionId,
     /// Inclusive.
     #[serde(with = "PointDto")]
@@ -185,7 +183,6 @@ fn is_zero(offset: &Offset) -> bool {
 /// A partition that could not be read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Unavailable {
-    /// The partition.
     pub partition: PartitionId,
     /// The cause.
     #[serde(with = "crate::forward::failure")]

@@ -16,9 +16,7 @@ const HEADER_OVERHEAD: usize = 24;
 /// A record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// The partition.
     pub partition: PartitionId,
-    /// The offset.
     pub offset: Offset,
     /// When the leader appended it.
     pub append_time: TimestampMs,

@@ -33,7 +33,6 @@ pub struct CompactionPage {
 /// The state of a request in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionCompaction {
-    /// The partition.
     pub partition: PartitionId,
     /// A failure is final for this request.
     pub result: Result<CompactionStatus, Failure>,

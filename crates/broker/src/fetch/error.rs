@@ -30,7 +30,6 @@ pub enum Error {
     /// The log does not hold this offset.
     #[error("offset {asked} is out of range, the valid range is {log_start} to {high_watermark}")]
     OutOfRange {
-        /// Asked for.
         asked: Offset,
         /// First offset that is kept.
         log_start: Offset,
@@ -70,9 +69,7 @@ pub enum Error {
          uncommitted isolation: upgrade the client, use read committed isolation, or seek to offset {next}"
     )]
     GapUnsupported {
-        /// The topic.
         topic: TopicName,
-        /// The partition.
         partition: PartitionId,
         /// The first offset without a record.
         at: Offset,
@@ -84,12 +81,7 @@ pub enum Error {
     Unconfirmed,
     /// More than one request may ask for.
     #[error("request has {asked} partitions, limit {limit}")]
-    TooManyPartitions {
-        /// Asked for.
-        asked: usize,
-        /// The limit.
-        limit: usize,
-    },
+    TooManyPartitions { asked: usize, limit: usize },
     /// More reads wait than the pool allows.
     #[error("too many pending disk reads: {0} waiting")]
     Overloaded(usize),
@@ -107,9 +99,7 @@ pub enum Error {
     /// The disk did not give back what was written.
     #[error("shard {shard} cannot be read at {at}: {why}")]
     Corrupt {
-        /// Which shard.
         shard: ShardId,
-        /// Which offset.
         at: Offset,
         /// How it shows.
         why: String,

@@ -25,9 +25,7 @@ pub enum Position {
 /// One lookup.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionId,
     /// The current leader epoch according to the client. The lookup fails if it differs.
     pub leader_epoch: Option<Term>,

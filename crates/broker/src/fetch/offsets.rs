@@ -27,9 +27,7 @@ pub enum Position {
 /// One question.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Query {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partition.
     pub partition: PartitionId,
     /// What about it.
     pub position: Position,
@@ -38,9 +36,7 @@ pub struct Query {
 /// One answer. Order is the questions'.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Found {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partition.
     pub partition: PartitionId,
     /// The offset; `None` where nothing was appended at the time asked for or later.
     pub offset: Option<Offset>,
@@ -56,7 +52,6 @@ pub struct Found {
 /// Some questions.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Which.
     pub queries: Vec<Query>,
     /// What `Latest` means.
     pub isolation: Isolation,

@@ -33,9 +33,7 @@ pub struct Request {
 /// One partition of a fetch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FetchPartition {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partition.
     pub partition: PartitionId,
     /// Refuses a topic that was deleted and made again.
     pub topic_id: Option<TopicId>,
@@ -52,9 +50,7 @@ pub struct FetchPartition {
 /// One partition of the answer. Order is the request's.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FetchedPartition {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partition.
     pub partition: PartitionId,
     /// Whose leadership answered.
     pub leader_epoch: Term,

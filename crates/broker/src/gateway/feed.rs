@@ -31,9 +31,7 @@ pub struct ReadLimits {
 /// Offsets that were removed before they were read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Skipped {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionId,
     /// The position of the reader.
     pub from: Offset,

@@ -28,7 +28,6 @@ const UNAVAILABLE_MAX: usize = 100;
 /// A request for the next records of a topic.
 #[derive(Clone, Debug)]
 pub struct Read {
-    /// The topic.
     pub topic: TopicName,
     /// `None` reads all partitions, or the one that the cursor is for.
     pub partition: Option<PartitionId>,

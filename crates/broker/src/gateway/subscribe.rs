@@ -32,9 +32,7 @@ const ACK_TIMEOUT_MAX: Duration = Duration::from_secs(12 * 3600);
 /// A request to consume in a group.
 #[derive(Clone, Debug)]
 pub struct Subscribe {
-    /// The group.
     pub group: GroupId,
-    /// The topics.
     pub topics: Vec<TopicName>,
     /// `None` selects a random ID.
     pub member: Option<MemberId>,

@@ -24,7 +24,6 @@ pub enum Error {
     /// The coordinator's leader is another node. Nothing was done.
     #[error("group {group} is coordinated by another node")]
     NotCoordinator {
-        /// Which group.
         group: GroupId,
         /// The leader, if known.
         leader: Option<LeaderHint>,
@@ -32,7 +31,6 @@ pub enum Error {
     /// The group has no coordinator now. Nothing was done.
     #[error("coordinator of group {group} is unavailable: {why}")]
     Loading {
-        /// Which group.
         group: GroupId,
         /// For people.
         why: String,

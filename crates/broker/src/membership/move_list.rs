@@ -33,7 +33,6 @@ fn cause(reason: MoveReason) -> MoveCause {
 /// A move of one partition or coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveDescription {
-    /// The shard.
     pub shard: ShardId,
     /// `None` for a coordinator.
     pub partition: Option<(TopicName, PartitionId)>,

@@ -16,9 +16,7 @@ use std::collections::BTreeSet;
 /// An operator's request to move a partition. It pins the partition, and retries are safe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MovePartition {
-    /// The partition's topic.
     pub topic: TopicName,
-    /// The partition's number.
     pub partition: PartitionId,
     /// As many nodes as the replication factor, the preferred leader first. May be empty with `unpin`.
     pub to: Vec<NodeId>,

@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 /// A node, as an operator sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeDescription {
-    /// Its id.
     pub node: NodeId,
     /// Its address for clients. Empty for an approved node that has never joined.
     pub client: String,

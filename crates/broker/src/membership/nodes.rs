@@ -34,9 +34,7 @@ pub enum NodeAction {
 /// A request to change the state of nodes. It applies to all of them or to none, and retries are safe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeNodes {
-    /// The nodes.
     pub nodes: BTreeSet<NodeId>,
-    /// The change.
     pub action: NodeAction,
     /// Check the request, but change nothing.
     pub validate_only: bool,

@@ -36,7 +36,6 @@ pub struct GroupLags {
 /// The lag of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupLag {
-    /// Its name.
     pub group: GroupId,
     /// Whether it is a queue group.
     pub is_queue: bool,

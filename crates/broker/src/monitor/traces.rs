@@ -21,11 +21,8 @@ const LIST_SCAN_SPANS: usize = 65_536;
 /// Identifies a record.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RecordLocation {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionId,
-    /// The offset.
     pub offset: Offset,
 }
 

@@ -72,7 +72,6 @@ pub enum Error {
     /// Records for a compacted topic have no key.
     #[error("record {} has no key, but topic {topic} is compacted; set a key on every record", .records.first().unwrap_or(&0))]
     MissingKeys {
-        /// The topic.
         topic: TopicName,
         /// The records' indexes in the batch.
         records: Vec<u32>,
@@ -101,9 +100,7 @@ pub enum Error {
         flotilla_types::shell::command("group explain", &[.group.as_str()], &[])
     )]
     Backlog {
-        /// The topic.
         topic: TopicName,
-        /// The partition.
         partition: PartitionId,
         /// The group with the largest backlog.
         group: GroupId,

@@ -15,9 +15,7 @@ use std::time::Duration;
 /// One partition of a Kafka Produce request.
 #[derive(Clone, Debug)]
 pub struct KafkaRequest {
-    /// The topic.
     pub topic: TopicName,
-    /// The partition.
     pub partition: PartitionId,
     /// Exactly one record batch, as sent.
     pub records: Bytes,

@@ -12,7 +12,6 @@ use std::time::Duration;
 /// One batch for one partition.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Which topic.
     pub topic: TopicName,
     /// Which of its partitions; the client chose it.
     pub partition: PartitionId,

@@ -14,7 +14,6 @@ const MESSAGE_ID_FIELD: u64 = 6;
 pub struct NewRecord {
     /// `None` selects the partition as clients do by default.
     pub partition: Option<PartitionId>,
-    /// The key.
     pub key: Option<Vec<u8>>,
     /// `None` for a tombstone.
     pub value: Option<Vec<u8>>,
@@ -35,7 +34,6 @@ pub struct NewRecord {
 /// Where a record is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
-    /// The partition.
     pub partition: PartitionId,
     /// For a duplicate, the offset of the earlier record.
     pub offset: Offset,

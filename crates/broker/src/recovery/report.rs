@@ -29,7 +29,6 @@ pub struct RecoveryPlan {
 /// How one shard continues.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardRecovery {
-    /// Its id.
     pub shard: ShardId,
     /// `orders/3`, `coordinator 2` or `controller`.
     pub log: String,
@@ -47,9 +46,7 @@ pub struct ShardRecovery {
 /// The records that a partition may lose. Only the lost replicas knew how many there are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionLoss {
-    /// Its topic.
     pub topic: TopicName,
-    /// Its number.
     pub partition: PartitionId,
     /// Acknowledged records from this offset on may be missing.
     pub first_missing_offset: Offset,
@@ -80,7 +77,6 @@ pub struct GroupRewind {
     pub group: GroupId,
     /// The partition's topic.
     pub topic: TopicName,
-    /// The partition's number.
     pub partition: PartitionId,
     /// The offset that the group has committed.
     pub from: Offset,
@@ -91,9 +87,7 @@ pub struct GroupRewind {
 /// A transaction that is open in a recovered shard, or whose coordinator is recovered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndedTransaction {
-    /// Its transactional id.
     pub id: TransactionalId,
-    /// Its producer.
     pub producer: ProducerId,
     /// The producer's epoch, which identifies the transaction.
     pub epoch: ProducerEpoch,

@@ -13,7 +13,6 @@ pub enum RouteError {
     /// The topic has fewer partitions.
     #[error("topic {topic} has no partition {partition}")]
     UnknownPartition {
-        /// Which topic.
         topic: TopicName,
         /// Asked for.
         partition: PartitionId,
@@ -21,19 +20,15 @@ pub enum RouteError {
     /// The topic was deleted and made again.
     #[error("topic {topic} has id {found}, not {asked}", found = found.to_wire(), asked = asked.to_wire())]
     OtherTopic {
-        /// Which topic.
         topic: TopicName,
         /// The id it has now.
         found: TopicId,
-        /// Asked for.
         asked: TopicId,
     },
     /// Another node leads, or no leader is known.
     #[error("node is not the leader of {topic} partition {partition}")]
     NotLeader {
-        /// Which topic.
         topic: TopicName,
-        /// Which partition.
         partition: PartitionId,
         /// The leader, if known.
         leader: Option<LeaderHint>,
@@ -41,9 +36,7 @@ pub enum RouteError {
     /// The caller's leader epoch is over.
     #[error("leader epoch {asked} of {topic} partition {partition} is stale, the current epoch is {now}")]
     FencedEpoch {
-        /// Which topic.
         topic: TopicName,
-        /// Which partition.
         partition: PartitionId,
         /// The caller's.
         asked: Term,
@@ -57,9 +50,7 @@ pub enum RouteError {
         "leader epoch {asked} of {topic} partition {partition} is unknown to this node, whose epoch is {now}"
     )]
     UnknownEpoch {
-        /// Which topic.
         topic: TopicName,
-        /// Which partition.
         partition: PartitionId,
         /// The caller's.
         asked: Term,

@@ -85,9 +85,7 @@ pub struct Node {
 /// A topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicRoute {
-    /// Its name.
     pub name: TopicName,
-    /// Its id.
     pub id: TopicId,
     /// As set.
     pub config: TopicSettings,
@@ -146,7 +144,6 @@ impl TopicRoute {
 pub struct PartitionRoute {
     /// What carries it.
     pub shard: ShardId,
-    /// Its leader.
     pub leader: Option<(NodeId, Term)>,
     /// Where it should be; the first is preferred as leader.
     pub replicas: Vec<NodeId>,

@@ -61,7 +61,6 @@ pub enum SchemaSelector {
     Id(SchemaId),
     /// A version of a subject.
     Version {
-        /// The subject.
         subject: SubjectName,
         /// `None` selects the latest.
         version: Option<SchemaVersion>,

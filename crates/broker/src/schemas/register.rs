@@ -29,7 +29,6 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 /// The content of a version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewSchema {
-    /// Its subject.
     pub subject: SubjectName,
     /// See [`Format::name`](super::Format::name).
     pub format: String,

@@ -41,7 +41,6 @@ pub enum Precondition {
 /// A request to delete versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteSchema {
-    /// The subject.
     pub subject: SubjectName,
     /// `None` selects all versions.
     pub version: Option<SchemaVersion>,

@@ -39,7 +39,6 @@ pub struct VersionEntry {
 pub struct ScopeSettings {
     /// The compatibility level.
     pub compatibility: Option<Compatibility>,
-    /// The mode.
     pub mode: Option<SubjectMode>,
 }
 

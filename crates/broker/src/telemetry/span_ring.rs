@@ -19,11 +19,8 @@ pub struct Ring {
 /// The position of a record.
 #[derive(Clone, Copy, Debug)]
 pub struct Position<'a> {
-    /// Its topic.
     pub topic: &'a str,
-    /// Its partition.
     pub partition: u32,
-    /// Its offset.
     pub offset: i64,
 }
 

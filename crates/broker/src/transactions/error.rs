@@ -22,7 +22,6 @@ pub enum Error {
     /// The coordinator's leader is another node. Nothing was done.
     #[error("transactional id {id} is coordinated by another node")]
     NotCoordinator {
-        /// Which id.
         id: TransactionalId,
         /// The leader, if known.
         leader: Option<LeaderHint>,
@@ -30,7 +29,6 @@ pub enum Error {
     /// The id has no coordinator now. Nothing was done.
     #[error("coordinator of transactional id {id} is unavailable: {why}")]
     Loading {
-        /// Which id.
         id: TransactionalId,
         /// For people.
         why: String,

@@ -11,7 +11,6 @@ use std::time::Duration;
 /// A producer asks to hold a transactional id.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InitProducer {
-    /// Which id.
     pub id: TransactionalId,
     /// How long its transactions may take; `None` = the default.
     pub timeout: Option<Duration>,
@@ -26,14 +25,12 @@ pub struct InitProducer {
 pub struct TransactionOffsets {
     /// Whose transaction.
     pub holder: Holder,
-    /// What.
     pub offsets: CommitOffsets,
 }
 
 /// A transactional id and its transaction, as people see them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Transaction {
-    /// Which id.
     pub id: TransactionalId,
     /// Its holder's.
     pub producer: ProducerId,

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 /// A topic in the catalog.
 #[derive(Default, Serialize)]
-#[allow(missing_docs, reason = "`flotilla catalog -o help` describes the fields")]
 pub struct Entry {
     pub topic: String,
     pub owner: Option<String>,
@@ -27,7 +26,6 @@ pub struct Entry {
 
 /// A group that reads the topic.
 #[derive(Serialize)]
-#[allow(missing_docs, reason = "`flotilla catalog -o help` describes the fields")]
 pub struct Reader {
     pub group_id: String,
     pub group_type: String,

@@ -22,7 +22,6 @@ pub struct NodeId(usize);
 pub struct Node {
     /// Its position.
     pub id: NodeId,
-    /// Its content.
     pub content: Content,
 }
 
@@ -42,9 +41,7 @@ pub enum Content {
 pub struct Entry {
     /// The position of the key.
     pub id: NodeId,
-    /// The key.
     pub key: String,
-    /// The value.
     pub value: Node,
 }
 

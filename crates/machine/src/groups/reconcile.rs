@@ -32,7 +32,6 @@ pub(super) struct Touched {
     /// Members whose partitions' rows are to be written.
     pub holdings: BTreeSet<MemberId>,
     revised: BTreeSet<MemberId>,
-    /// Removed members.
     pub removed: Vec<MemberId>,
     moved: Vec<Moved>,
 }

@@ -40,7 +40,6 @@ fields!(Marker { producer, epoch, commit, now });
 pub struct Open {
     /// The transactional id, which determines the coordinator to ask about the outcome.
     pub id: TransactionalId,
-    /// The producer's epoch.
     pub epoch: ProducerEpoch,
     /// Offset of its first record; absent while it has only duplicates or queue settlements here.
     pub first_offset: Option<Offset>,

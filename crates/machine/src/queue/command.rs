@@ -19,7 +19,6 @@ pub enum Command {
     #[kind(126, V0_3, if needs_tracking)]
     #[kind(112, BASE)]
     Settle {
-        /// Their group.
         group: GroupId,
         /// Each is decided by itself, in this order.
         settlements: Vec<Settlement>,
@@ -37,7 +36,6 @@ pub enum Command {
     /// Makes a group that is not there, which begins with the first record that is kept.
     #[kind(113, BASE)]
     Configure {
-        /// Which group.
         group: GroupId,
         /// From now on; absent = as it is, or the defaults.
         policy: Option<Policy>,
@@ -47,7 +45,6 @@ pub enum Command {
     /// Forgets all that is known of a group.
     #[kind(114, BASE)]
     Delete {
-        /// Which group.
         group: GroupId,
         /// The leader's clock.
         now: TimestampMs,
@@ -55,7 +52,6 @@ pub enum Command {
     /// Pauses or resumes a group. The leader enforces the pause; settlements are still accepted.
     #[kind(115, QUEUE_CONTROL)]
     Pause {
-        /// The group.
         group: GroupId,
         /// The end of the pause, in cluster time. `None` resumes the group.
         until: Option<TimestampMs>,
@@ -65,9 +61,7 @@ pub enum Command {
     /// Creates a group that is paused in its other partitions. Has no effect if the group exists.
     #[kind(116, QUEUE_CONTROL)]
     CreatePaused {
-        /// The group.
         group: GroupId,
-        /// Its policy.
         policy: Policy,
         /// The end of the pause, in cluster time.
         until: TimestampMs,
@@ -77,7 +71,6 @@ pub enum Command {
     /// Settles all records below an offset. Pending dead letters are not affected.
     #[kind(117, QUEUE_CONTROL)]
     Seek {
-        /// The group.
         group: GroupId,
         /// The offset, which is clamped to the log.
         to: Offset,
@@ -90,7 +83,6 @@ pub enum Command {
     /// Dead-letters expired records that were never delivered. Unlike a settlement, it does not advance the reach.
     #[kind(118, QUEUE_CONTROL)]
     Expire {
-        /// The group.
         group: GroupId,
         /// The records. Each has its own result.
         offsets: Vec<Offset>,
@@ -100,11 +92,8 @@ pub enum Command {
     /// Creates a group with its settings, so that it never delivers without them. Has no effect if the group exists.
     #[kind(119, FILTERS)]
     Create {
-        /// The group.
         group: GroupId,
-        /// Its settings.
         settings: Settings,
-        /// Its policy.
         policy: Policy,
         /// The end of its pause in other partitions, in cluster time.
         paused_until: Option<TimestampMs>,
@@ -114,7 +103,6 @@ pub enum Command {
     /// Changes some settings of a group.
     #[kind(120, FILTERS)]
     Update {
-        /// The group.
         group: GroupId,
         /// The new values.
         changes: Vec<Setting>,
@@ -124,7 +112,6 @@ pub enum Command {
     /// Settles records that the group's filter excludes. Has no effect if the filter has changed.
     #[kind(121, FILTERS)]
     Skip {
-        /// The group.
         group: GroupId,
         /// [`super::filter_hash`] of the filter that the leader evaluated.
         filter_hash: u64,
@@ -136,7 +123,6 @@ pub enum Command {
     /// Settles records that a caller has cancelled. Has no effect if the group was recreated or rewound.
     #[kind(123, V0_2)]
     Cancel {
-        /// The group.
         group: GroupId,
         /// [`super::Queue::created`] when the leader selected the records.
         created: LogIndex,
@@ -159,11 +145,8 @@ pub enum Command {
     /// Like `Create`, for a group that starts at an offset.
     #[kind(124, V0_2)]
     CreateAt {
-        /// The group.
         group: GroupId,
-        /// Its settings.
         settings: Settings,
-        /// Its policy.
         policy: Policy,
         /// The end of its pause in other partitions, in cluster time.
         paused_until: Option<TimestampMs>,
@@ -184,7 +167,6 @@ pub enum Settlement {
         offset: Offset,
         /// [`super::Record::since`] when it was handed out.
         since: LogIndex,
-        /// How.
         how: End,
     },
     /// Nothing is left to do with these records: their transaction was aborted, they are stored as dead letters, or an
@@ -242,7 +224,6 @@ pub enum End {
     /// The record becomes a dead letter now.
     #[kind(4)]
     Rejected {
-        /// Why.
         cause: Cause,
         /// The worker's words, for the dead letter.
         reason: String,

@@ -31,10 +31,7 @@ pub enum Outcome {
         to: Offset,
     },
     /// Excluded or cancelled records were settled.
-    Skipped {
-        /// Their number.
-        records: u64,
-    },
+    Skipped { records: u64 },
     /// The changes to parked jobs were applied.
     Parked,
     /// Nothing was done.
@@ -104,7 +101,6 @@ pub enum Refusal {
     Full {
         /// Of what there are too many.
         what: &'static str,
-        /// The limit.
         limit: usize,
     },
     /// Another command has changed the rows since the leader read them.

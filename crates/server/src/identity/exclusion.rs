@@ -45,9 +45,7 @@ pub enum Exclusion {
     /// The node was removed after its store was registered.
     #[error("node {node} was removed from the cluster")]
     Removed {
-        /// Its cluster.
         cluster: ClusterId,
-        /// This node.
         node: NodeId,
         /// The index of the removal in the controller's log.
         at: LogIndex,

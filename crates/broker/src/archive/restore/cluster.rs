@@ -52,7 +52,6 @@ pub struct RestoreCluster {
 pub struct ClusterPlan {
     /// The cluster that wrote the point.
     pub source: ClusterId,
-    /// The point.
     pub point: PointSummary,
     /// The feature level that the new store needs.
     pub level: FeatureLevel,

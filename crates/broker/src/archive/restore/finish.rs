@@ -31,7 +31,6 @@ type ShortTopics = BTreeMap<u64, (u32, u32)>;
 /// A restored topic with records that retention deletes once the restore is finished.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiring {
-    /// The topic.
     pub topic: TopicName,
     /// The records that were appended before this time expire.
     pub before: TimestampMs,

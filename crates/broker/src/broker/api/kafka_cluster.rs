@@ -25,9 +25,7 @@ pub struct LocalReplicas {
 /// The controller's replicas, as its leader reports them.
 #[derive(Clone, Debug)]
 pub struct Quorum {
-    /// The leader.
     pub leader: NodeId,
-    /// Its term.
     pub term: Term,
     /// The replicas, including the leader's.
     pub replicas: Vec<QuorumReplica>,
@@ -36,7 +34,6 @@ pub struct Quorum {
 /// A replica of the controller.
 #[derive(Clone, Copy, Debug)]
 pub struct QuorumReplica {
-    /// Its node.
     pub node: NodeId,
     /// Whether it votes.
     pub is_voter: bool,

@@ -27,7 +27,6 @@ pub enum Error {
     NotFound {
         /// `topic`, `partition`, `node`, `token`.
         what: &'static str,
-        /// Its name.
         name: String,
     },
     /// A topic with this name exists.

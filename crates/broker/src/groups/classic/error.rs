@@ -10,7 +10,6 @@ use flotilla_types::{Failure, MemberId, Reason};
 
 /// Each variant except [`Error::Membership`] and [`Error::Other`] is Kafka's error code of the same name.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Error {
     #[error(transparent)]
     Membership(#[from] MembershipError),

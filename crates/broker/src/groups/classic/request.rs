@@ -35,7 +35,6 @@ pub struct Join {
 /// A request for the member's assignment.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SyncGroup {
-    /// The group.
     pub group: GroupId,
     /// The member.
     pub identity: Identity,
@@ -50,9 +49,7 @@ pub struct SyncGroup {
 /// The committed offset of a partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FetchedOffset {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// `None` if there is no offset, group or partition.
     pub result: Result<Option<OffsetCommit>, Error>,
@@ -74,11 +71,9 @@ pub struct Description {
 /// A member in a [`Description`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribedMember {
-    /// The member id.
     pub id: MemberId,
     /// Set for a static member.
     pub instance: Option<InstanceId>,
-    /// The client id.
     pub client_id: String,
     /// A slash and the IP address, as Kafka reports it.
     pub client_host: String,
@@ -91,7 +86,6 @@ pub struct DescribedMember {
 /// A consumer group in a list.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Listed {
-    /// The group id.
     pub id: GroupId,
     /// `classic`, `consumer` for server-side assignment, or `share`.
     pub group_type: &'static str,

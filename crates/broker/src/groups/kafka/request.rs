@@ -46,7 +46,6 @@ pub enum Intent {
 /// The response to a [`Heartbeat`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct HeartbeatResponse {
-    /// The member id.
     pub member: MemberId,
     /// `None` if the member has left.
     pub epoch: Option<GroupEpoch>,
@@ -72,7 +71,6 @@ pub struct Description {
 /// A member in a [`Description`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribedMember {
-    /// The member id.
     pub id: MemberId,
     /// Set for a static member.
     pub instance: Option<InstanceId>,
@@ -82,7 +80,6 @@ pub struct DescribedMember {
     pub rack: Option<String>,
     /// `None` for a static member that has left temporarily.
     pub epoch: Option<GroupEpoch>,
-    /// The client id.
     pub client_id: String,
     /// A slash and the IP address, as Kafka reports it.
     pub client_host: String,
@@ -99,9 +96,7 @@ pub struct DescribedMember {
 /// Partitions of one topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicPartitions {
-    /// The topic id.
     pub id: TopicId,
-    /// The topic name.
     pub name: TopicName,
     /// In ascending order.
     pub partitions: Vec<PartitionId>,

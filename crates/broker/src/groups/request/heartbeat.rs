@@ -7,7 +7,6 @@ use std::time::Duration;
 /// A member joins, heartbeats, acknowledges its assignment, or leaves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Which group.
     pub group: GroupId,
     /// Chosen by the client, once.
     pub member: MemberId,
@@ -48,7 +47,6 @@ pub struct Heartbeat {
 pub struct Unacknowledged {
     /// Its topic and partition.
     pub partition: (TopicName, PartitionId),
-    /// Its offset.
     pub offset: flotilla_types::Offset,
     /// Since when it has been the oldest.
     pub since: flotilla_types::TimestampMs,
@@ -110,7 +108,6 @@ pub struct HeartbeatAnswer {
 /// What a member may own now.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Assignment {
-    /// The group's.
     pub group_epoch: u64,
     /// By topic and partition.
     pub entries: Vec<Assigned>,
@@ -122,11 +119,8 @@ pub struct Assignment {
 /// One partition of an assignment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Assigned {
-    /// Which topic.
     pub topic: TopicName,
-    /// Its id.
     pub topic_id: TopicId,
-    /// Which partition.
     pub partition: PartitionId,
     /// Commits sent with an older epoch are refused.
     pub assignment_epoch: u64,

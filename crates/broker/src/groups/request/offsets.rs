@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// A producer that holds a transactional id, as it says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {
-    /// Which id.
     pub id: TransactionalId,
     /// As it was given.
     pub producer: ProducerId,
@@ -19,7 +18,6 @@ pub struct Holder {
 /// Offsets to store.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CommitOffsets {
-    /// Which group.
     pub group: GroupId,
     /// The member and its epoch; `None` for an administrator, allowed while the group has no members.
     pub member: Option<(MemberId, u64)>,
@@ -36,9 +34,7 @@ pub struct CommitOffsets {
 /// One offset to store, or one that is. Unchecked: what is wrong with one is said of that one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OffsetCommit {
-    /// Which topic.
     pub topic: String,
-    /// Which partition.
     pub partition: i32,
     /// The next record to read.
     pub offset: i64,
@@ -65,7 +61,6 @@ pub struct PartitionFailure {
 /// Offsets to read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FetchOffsets {
-    /// Which group.
     pub group: GroupId,
     /// Empty = all.
     pub partitions: Vec<(String, i32)>,
@@ -88,7 +83,6 @@ pub struct FetchedOffsets {
 /// Offsets to forget.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteOffsets {
-    /// Which group.
     pub group: GroupId,
     /// A topic that no member of the group subscribes to.
     pub topic: TopicName,

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// Other positions for a group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seek {
-    /// Which group.
     pub group: GroupId,
     /// Empty = all that it has to do with.
     pub partitions: Vec<(String, i32)>,
@@ -53,9 +52,7 @@ pub struct Seeked {
 /// One partition's move.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Move {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partition.
     pub partition: PartitionId,
     /// `None` = nothing was committed.
     pub from: Option<u64>,

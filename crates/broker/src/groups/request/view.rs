@@ -50,7 +50,6 @@ impl GroupState {
 /// A group as people see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Group {
-    /// Its name.
     pub id: GroupId,
     /// How far it is.
     pub state: GroupState,
@@ -84,7 +83,6 @@ pub struct Group {
 /// A member as people see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its id.
     pub id: MemberId,
     /// Static membership.
     pub instance: Option<InstanceId>,
@@ -124,9 +122,7 @@ pub enum MemberState {
 /// How far a group is in one partition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Position {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partition.
     pub partition: PartitionId,
     /// The next record to read; `None` = nothing was committed.
     pub committed: Option<u64>,
@@ -158,7 +154,6 @@ pub struct Finding {
 /// What belongs to a group itself, changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateGroup {
-    /// Which group.
     pub group: GroupId,
     /// What is to change, as the contract names it; at least one.
     pub fields: Vec<String>,

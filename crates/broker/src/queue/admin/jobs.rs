@@ -33,7 +33,6 @@ pub struct JobSelection {
     pub group: GroupId,
     /// The topic of the jobs.
     pub topic: TopicName,
-    /// Selects the jobs.
     pub target: JobSelector,
     /// Only counts them.
     pub validate_only: bool,

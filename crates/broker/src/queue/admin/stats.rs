@@ -30,9 +30,7 @@ const ASKED_AT_ONCE: usize = 1_024;
 /// How a queue group stands in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionStats {
-    /// Which topic.
     pub topic: TopicName,
-    /// Which partition.
     pub partition: PartitionId,
     /// How it stands, or why its leader did not say.
     pub summary: Result<QueueSummary, Failure>,
@@ -113,7 +111,6 @@ impl QueueSummary {
 /// A transaction that keeps records from being delivered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenTransaction {
-    /// Its transactional id.
     pub id: TransactionalId,
     /// The log time of its first batch or settlement in the partition.
     pub since: TimestampMs,

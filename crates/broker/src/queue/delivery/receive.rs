@@ -43,7 +43,6 @@ const ID_OVERHEAD: usize = 5;
 /// What a worker takes at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Room {
-    /// Records.
     pub records: usize,
     /// Bytes of records. The first one comes also if it is larger.
     pub bytes: usize,
@@ -68,9 +67,7 @@ pub enum Event {
     Group {
         /// This stream created the group.
         created: bool,
-        /// Its current policy.
         policy: Policy,
-        /// Its current settings.
         settings: Settings,
     },
 }

@@ -22,13 +22,11 @@ const LEAVE: i32 = -1;
 /// Joins a group, renews a member's session, or leaves.
 #[derive(Clone, Debug)]
 pub struct ShareHeartbeat {
-    /// The group.
     pub group: GroupId,
     /// The id that the client has generated.
     pub member: MemberId,
     /// 0 joins, and -1 leaves.
     pub epoch: i32,
-    /// The client's name.
     pub client_id: String,
     /// `None` if the subscription is unchanged.
     pub topics: Option<BTreeSet<TopicName>>,
@@ -54,9 +52,7 @@ impl ShareHeartbeatResponse {
 /// All partitions of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignedTopic {
-    /// Its name.
     pub name: TopicName,
-    /// Its id.
     pub id: TopicId,
     /// The number of its partitions.
     pub partitions: u32,
@@ -65,11 +61,9 @@ pub struct AssignedTopic {
 /// A member of a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareMember {
-    /// Its id.
     pub id: MemberId,
     /// The group's epoch when its assignment last changed.
     pub epoch: i32,
-    /// The client's name.
     pub client_id: String,
     /// The client's address.
     pub client_host: String,

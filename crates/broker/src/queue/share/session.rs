@@ -39,18 +39,15 @@ const STEP_TIME: Duration = Duration::from_secs(1);
 /// A partition of a session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SharePartition {
-    /// Its topic.
     pub topic: TopicName,
     /// Distinguishes a recreated topic.
     pub topic_id: TopicId,
-    /// Its number.
     pub partition: PartitionId,
 }
 
 /// The acknowledgements of consecutive offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AckBatch {
-    /// The first offset.
     pub first: Offset,
     /// The last offset, inclusive.
     pub last: Offset,

@@ -55,7 +55,6 @@ pub enum Error {
         flotilla_types::shell::command("group update", &[.group.as_str()], &[])
     )]
     FilterMismatch {
-        /// The group.
         group: GroupId,
         /// The group's filter.
         current: Option<String>,
@@ -77,9 +76,7 @@ pub enum Error {
          groups or store dead letters; trim these records, or use another topic"
     )]
     HasChunks {
-        /// The topic.
         topic: TopicName,
-        /// The partition's number.
         partition: usize,
         /// The end of the compacted records.
         end: Offset,
@@ -89,7 +86,6 @@ pub enum Error {
         "queue group {group} is in use: {} connected, {} in flight", count_with_verb(*.workers, "worker"), count_with_verb(*.records, "record")
     )]
     InUse {
-        /// Which group.
         group: GroupId,
         /// How many workers wait for records or have some.
         workers: u64,

@@ -9,10 +9,7 @@ pub enum Obstacle {
     /// Every tenant with a ready record has reached its limit of leases.
     TenantLimit,
     /// Workers have paused tenants after consecutive failures.
-    FailingTenants {
-        /// Their number.
-        tenants: u64,
-    },
+    FailingTenants { tenants: u64 },
     /// A record that has crashed workers is delivered alone.
     Isolation,
     /// Below feature level 17, the settled offsets form too many ranges for another record to overtake.

@@ -6,7 +6,6 @@ use flotilla_types::{Offset, ProducerId, TimestampMs};
 /// A producer of either API that a partition has state for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// The producer id.
     pub id: ProducerId,
     /// The epoch that Kafka clients see.
     pub epoch: i16,

@@ -70,11 +70,8 @@ impl JobState {
 /// A record and its state in one queue group. A text that does not apply is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
-    /// Its partition.
     pub partition: PartitionId,
-    /// Its offset.
     pub offset: Offset,
-    /// Its state.
     pub state: JobState,
     /// The failed attempts, plus the running one. Not kept for finished, cancelled and skipped jobs, like the next two.
     pub attempts: u32,
@@ -93,7 +90,6 @@ pub struct Job {
     pub cancel_requested: bool,
     /// The start of its key.
     pub key: Option<Vec<u8>>,
-    /// Its message ID.
     pub message_id: String,
     /// The trace in which it was produced.
     pub trace_id: String,

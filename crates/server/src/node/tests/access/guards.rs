@@ -47,7 +47,6 @@ fn guards(declared: Declaration) -> impl Iterator<Item = Guard> {
 
 #[derive(Default)]
 struct Table {
-    /// The current row.
     row: String,
     covered: BTreeSet<(&'static str, Guard)>,
     failures: Vec<String>,
