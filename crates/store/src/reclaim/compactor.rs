@@ -67,6 +67,7 @@ pub(super) fn run(
                 Err(error) => tracing::warn!(%error, "cannot measure the space of purged entries"),
             }
         }
+        families.iter().for_each(|(_, tables, _)| tables.merge_small());
         // A payload that was flushed before it moved is stored twice. Under load, RocksDB soon compacts such tables itself.
         if std::mem::replace(&mut written, reader.db().latest_sequence_number()) == written {
             families[0].1.compact_large_rows(config.blob_min_bytes.0.saturating_add(ROW_OVERHEAD_BYTES));

@@ -1,18 +1,21 @@
-//! Compacts the key ranges of a column family whose tables contain purged rows.
+//! Compacts the key ranges of a column family whose tables contain purged rows, or are too small.
 //!
 //! The unit is a *region*: the keys of one table of the last level, in all levels. Regions without garbage are left alone.
 
 use crate::directory;
-use crate::garbage::Garbage;
+use crate::garbage::{GARBAGE_MIN_BYTES, Garbage};
 use crate::metrics::Metrics;
 use crate::reader;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, LiveFile};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::slice;
 use std::time::{Duration, Instant};
 
 /// RocksDB compacts tables in steps, and needs at most this much free space for one step.
 const STEP_BYTES: u64 = 2 << 30;
+/// A smaller table costs more as a file than by its size, so it counts as this much garbage.
+const SMALL_TABLE_BYTES: u64 = 128 << 10;
 /// Greater than every key. A key starts with a letter, or with a shard and at most a number of 8 bytes or a letter.
 pub(super) const END: [u8; 16] = [u8::MAX; 16];
 
@@ -97,6 +100,27 @@ impl<'a> Tables<'a> {
         if garbage.is_worthwhile(Duration::ZERO) && self.fits(garbage.live_bytes) {
             self.compact(&keys, 0);
             self.settle();
+        }
+    }
+
+    /// Merges small tables with their small neighbors, if that is cheap.
+    ///
+    /// RocksDB moves a table that overlaps no other to the next level without rewriting it, even if it has only deletions.
+    /// Ascending keys, such as those of short-lived shards, would therefore leave a file for each flush.
+    pub fn merge_small(&self) {
+        let is_small = |file: &File| file.bytes < SMALL_TABLE_BYTES;
+        for files in self.files().split_off(&1).values() {
+            for run in files.chunk_by(|a, b| is_small(a) && is_small(b)) {
+                let bytes = run.len() as u64 * SMALL_TABLE_BYTES;
+                if bytes < GARBAGE_MIN_BYTES {
+                    continue;
+                }
+                let keys = run[0].keys.start.clone()..run[run.len() - 1].keys.end.clone();
+                let (_, live_bytes) = self.measure(slice::from_ref(&keys), 0);
+                if (Garbage { bytes, live_bytes }).is_worthwhile(Duration::ZERO) && self.fits(live_bytes) {
+                    self.compact_span(&keys);
+                }
+            }
         }
     }
 
@@ -251,6 +275,7 @@ mod tests {
     use crate::config::Config;
     use crate::database::{self, Access};
     use crate::rows::family;
+    use rocksdb::WaitForCompactOptions;
 
     #[test]
     fn large_rows_are_compacted_once_in_any_level() {
@@ -268,6 +293,36 @@ mod tests {
         tables.compact_large_rows(512);
         Tables::new(&db, family::INDEX, &metrics).compact_large_rows(512);
         assert_eq!(metrics.compactions.get(), 1);
+    }
+
+    #[test]
+    fn flushes_of_ascending_keys_leave_few_tables() {
+        const FLUSHES: u8 = 24;
+        let home = tempfile::tempdir().unwrap();
+        let db = database::open(home.path(), &Config::default(), Access::Create).unwrap();
+        for (name, with_rows) in family::ALL.into_iter().flat_map(|name| [(name, false), (name, true)]) {
+            let (rows, metrics) = (reader::family(&db, name), Metrics::default());
+            let tables = Tables::new(&db, name, &metrics);
+            let count = || tables.files().into_values().flatten().count();
+            for shard in 0..FLUSHES {
+                match with_rows {
+                    true => db.put_cf(rows, [1, shard], [shard]).unwrap(),
+                    false => db.delete_range_cf(rows, [0, shard], [0, shard + 1]).unwrap(),
+                }
+                db.flush_cf(rows).unwrap();
+            }
+            db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+            assert!(count() >= usize::from(FLUSHES), "{name}, {with_rows}: RocksDB has merged the tables");
+
+            tables.merge_small();
+            // One is the result, and RocksDB keeps up to three in level 0.
+            assert!(count() <= 4, "{name}, {with_rows}: {:?}", tables.files());
+            let kept =
+                (0..FLUSHES).filter(|&shard| db.get_cf(rows, [1, shard]).unwrap() == Some(vec![shard]));
+            assert_eq!(kept.count(), if with_rows { usize::from(FLUSHES) } else { 0 }, "{name}");
+            tables.merge_small();
+            assert_eq!(metrics.compactions.get(), 1, "{name}, {with_rows}");
+        }
     }
 
     #[test]
