@@ -24,7 +24,7 @@ use flotilla_client::transactions::{Ended, Transaction};
 use flotilla_client::{
     Admin, Client, Error, Header, Producer, ProducerOptions, TimedRecord, TransactionOptions,
 };
-use flotilla_types::plural::{counted, counted_as};
+use flotilla_types::plural::counted_as;
 use flotilla_types::{Clock, PartitionId, Reason, limits};
 use serde_json::json;
 use std::sync::Arc;
@@ -142,7 +142,7 @@ async fn produce(
         );
     }
     let detail = match &ended {
-        Ok(()) => format!(", {}", counted(summary.partitions.len(), "partition")),
+        Ok(()) => summary.detail(),
         Err(Failed::Interrupted) => ", then interrupted".to_owned(),
         Err(_) => ", then failed".to_owned(),
     };

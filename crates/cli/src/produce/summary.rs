@@ -3,6 +3,7 @@
 use crate::output::{Column, Shape};
 use flotilla_client::Delivered;
 use flotilla_types::PartitionId;
+use flotilla_types::plural::counted;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +29,7 @@ pub(super) struct Summary {
     duplicates: u64,
     pub transactions: Option<u64>,
     /// Records, first and last offset.
-    pub partitions: BTreeMap<PartitionId, (u64, u64, u64)>,
+    partitions: BTreeMap<PartitionId, (u64, u64, u64)>,
 }
 
 impl Summary {
@@ -43,6 +44,15 @@ impl Summary {
         *last = offset.max(*last);
     }
 
+    /// The end of the last progress line.
+    pub fn detail(&self) -> String {
+        let partitions = counted(self.partitions.len(), "partition");
+        match self.duplicates {
+            0 => format!(", {partitions}"),
+            count => format!(", {partitions}, {count} already stored"),
+        }
+    }
+
     pub fn to_json(&self, topic: &str, elapsed: Duration) -> serde_json::Value {
         let partitions = self.partitions.iter().map(|(partition, (records, first, last))| {
             json!({ "partition": partition, "records": records, "first_offset": first, "last_offset": last })
@@ -51,5 +61,18 @@ impl Summary {
             "topic": topic, "records": self.records, "bytes": self.bytes, "duplicates": self.duplicates,
             "transactions": self.transactions, "elapsed_ms": elapsed.as_millis() as u64, "partitions": partitions.collect::<Vec<_>>(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_line_reports_duplicates() {
+        let mut summary = Summary { partitions: [(PartitionId(0), (3, 0, 2))].into(), ..Summary::default() };
+        assert_eq!(summary.detail(), ", 1 partition");
+        summary.duplicates = 2;
+        assert_eq!(summary.detail(), ", 1 partition, 2 already stored");
     }
 }
