@@ -59,6 +59,26 @@ class Generator(unittest.TestCase):
         ]
         self.assertEqual(list(generator.declared_metrics("a.rs", METRICS)), expected)
 
+    def test_settings_are_written_from_their_declarations(self) -> None:
+        source = """pub struct Config {
+    /// A window.
+    #[setting(default = "1s", advanced)]
+    pub window: Duration,
+    /// The
+    /// size.
+    #[setting(default = 2)]
+    pub size: u32,
+    #[setting(default = true)]
+    #[serde(skip)]
+    pub hidden: bool,
+}"""
+        toml = generator.declared_table({"crates/app/src/config.rs": source}, "app::config::Config")
+        self.assertEqual(toml, f'# The size.\nsize = 2\n\n{generator.ADVANCED}\n# A window.\nwindow = "1s"')
+        common, _, advanced = "\n".join(generator.setting_tables(f"# Header.\n\n[app]\n{toml}\n")).partition("## Advanced")
+        self.assertEqual(
+            [("app.size" in part, "app.window" in part) for part in (common, advanced)], [(True, False), (False, True)]
+        )
+
     def test_an_unreadable_metric_is_reported(self) -> None:
         for old, new in [(": Histogram", ": Summary"), ('"Sizes"', "HELP"), ("struct PeerLabels", "struct Other")]:
             with self.assertRaisesRegex(generator.Unreadable, "^a.rs: "):
@@ -110,6 +130,6 @@ class Generator(unittest.TestCase):
 if __name__ == "__main__":
     result = unittest.main(exit=False).result
     failed = len(result.failures) + len(result.errors)
-    # scripts/summary counts tests in pytest's format.
+    # scripts/lib/summary counts tests in pytest's format.
     print(f"{result.testsRun - failed} passed, {failed} failed in 0.00s")
     sys.exit(not result.wasSuccessful())

@@ -11,121 +11,166 @@ pub use moves::{BalancerConfig, MovesConfig};
 pub use transactions::TransactionsConfig;
 
 use flotilla_machine::producers::IDLE_MS;
+use flotilla_macros::Settings;
 use flotilla_types::ShardId;
 use flotilla_types::bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The `[broker]` table. Every bound here has a metric.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Produce bytes between arrival and answer, whole node. Default 256MiB: what a spike may cost in
-    /// memory before clients are told to slow down.
+    /// Maximum produce bytes in flight on the node: the memory that a spike can use before batches are rejected with
+    /// OVERLOADED.
+    #[setting(default = "256MiB")]
     pub produce_in_flight_bytes: ByteSize,
-    /// The same for one partition. Default 16MiB, so that one slow partition cannot take the node's.
+    /// The same limit per partition, so that one slow partition cannot use the node's whole budget.
+    #[setting(default = "16MiB")]
     pub produce_in_flight_shard_bytes: ByteSize,
-    /// Batches of one partition proposed and not yet answered. Default 1024.
+    /// Maximum number of proposed batches in flight per partition.
+    #[setting(default = 1024, advanced)]
     pub produce_in_flight_shard_batches: u32,
-    /// A produce request that waits for capacity fails with OVERLOADED once no request has been admitted for
-    /// this long, or after 20 times as long in total. Default 250ms.
+    /// A produce request that waits for capacity is rejected with OVERLOADED once no request has been admitted for this
+    /// long, or after 20 times as long in total, or when the request's timeout expires.
+    #[setting(default = "250ms")]
     #[serde(with = "flotilla_types::duration")]
     pub admission_wait: Duration,
-    /// A partition with a backlog rejects batches once the same batch has been its oldest for this long.
-    /// Default 500ms.
+    /// A partition with a backlog rejects batches once the same batch has been its oldest in flight for this long, so
+    /// that a stalled partition does not delay the other partitions of a stream.
+    #[setting(default = "500ms")]
     #[serde(with = "flotilla_types::duration")]
     pub shed_after: Duration,
-    /// The pause that an OVERLOADED answer asks for. Default 100ms.
+    /// The retry backoff that an OVERLOADED response suggests to the client.
+    #[setting(default = "100ms", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub overloaded_retry: Duration,
-    /// How long a produce waits for its outcome where the request says nothing. Default 30s.
+    /// Default timeout for produce requests that set none.
+    #[setting(default = "30s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub produce_timeout: Duration,
-    /// The longest a produce may ask to wait. Default 2m, the client's whole delivery time.
+    /// Maximum timeout of a produce request. Matches how long a client tries to deliver a record.
+    #[setting(default = "2m", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub produce_timeout_max: Duration,
-    /// Whether `Send` and the HTTP API copy a request's `baggage` to its records. Default true.
+    /// Whether `Send` and the HTTP API copy a request's `baggage` to its records, where every reader of the topic can
+    /// see it.
+    #[setting(default = true)]
     pub store_baggage: bool,
-    /// Compressed bodies from this size on are checked on the work pool, not on the task that serves the
-    /// connection. Default 64KiB, some 0.1 ms of decompression.
+    /// Compressed bodies of at least this size are validated on the work pool instead of the connection's task.
+    /// Decompressing this much takes about 0.1 ms.
+    #[setting(default = "64KiB", advanced)]
     pub check_inline_bytes: ByteSize,
-    /// Recent batches kept in memory for readers near the end, whole node. Default 128MiB.
+    /// Size of the node's cache of recent batches, which serves consumers near the end of the log.
+    #[setting(default = "128MiB")]
     pub tail_bytes: ByteSize,
-    /// The memory of all readers: batches from disk, decoded batches and unsent responses. Default 512MiB.
+    /// Memory of all readers: batches from disk, the cache of decompressed and converted batches, and unsent responses.
+    /// At least 8MiB. Buffers above 1/16 of it are in addition; see docs/operating/sizing.md.
+    #[setting(default = "512MiB")]
     pub read_bytes: ByteSize,
-    /// Most bytes of one fetch answer, however many are asked for. Default 8MiB. The first batch is returned even if it is
-    /// larger. A request without a number gets at most 3MiB.
+    /// Maximum size of a fetch response. The first batch is returned even if it is larger.
+    #[setting(default = "8MiB")]
     pub fetch_max_bytes: ByteSize,
-    /// Most bytes of one partition in a fetch answer where the request says nothing. Default 1MiB.
+    /// Maximum bytes per partition in a fetch response if the request sets no limit.
+    #[setting(default = "1MiB")]
     pub fetch_partition_bytes: ByteSize,
-    /// Longest wait of a fetch. Default 30s.
+    /// Maximum time that a fetch waits for records.
+    #[setting(default = "30s")]
     #[serde(with = "flotilla_types::duration")]
     pub fetch_wait_max: Duration,
-    /// Most partitions in one fetch or offsets request. Default 1024.
+    /// Maximum number of partitions in one fetch or offsets request.
+    #[setting(default = 1024)]
     pub fetch_max_partitions: u32,
-    /// Blocking reads and checks at once. Default 8: each holds at most one answer's bytes.
+    /// Maximum number of concurrent blocking reads and validations. Each holds at most one response in memory.
+    #[setting(default = 8, advanced)]
     pub pool_threads: u32,
-    /// Blocking reads and checks that may wait for a place in the pool. Default 1024.
+    /// Maximum number of blocking reads and validations queued for the pool.
+    #[setting(default = 1024, advanced)]
     pub pool_queue: u32,
-    /// How often every node compares intent with what runs, besides whenever intent changes. Default 1s.
+    /// How often each node reconciles its running shards with the controller's state. It also does so after each
+    /// change.
+    #[setting(default = "1s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub reconcile_interval: Duration,
-    /// How often the controller's leader looks at liveness, placement and balance. Default 2s.
+    /// How often the controller's leader checks liveness, placement and balance.
+    #[setting(default = "2s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub plan_interval: Duration,
-    /// Leaders and replicas are balanced onto a node only when it has been reachable this long. Default 15s.
+    /// Leaders and replicas are balanced onto a node only after it has been reachable for this long.
+    #[setting(default = "15s")]
     #[serde(with = "flotilla_types::duration")]
     pub balance_delay: Duration,
-    /// Most leaders moved in one planning round. Default 2048. 0 switches leader balancing off.
+    /// Maximum number of leadership transfers per planning round. 0 disables leader balancing.
+    #[setting(default = 2048)]
     pub balance_moves: u32,
-    /// How often a leader looks at retention and checkpoints. Default 10s.
+    /// How often a leader checks retention, checkpoints and the replica audit.
+    #[setting(default = "10s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub retention_interval: Duration,
-    /// An idempotent producer that has been silent this long, by the log's time, is forgotten. Default 7d. Less
-    /// than 5m counts as 5m: a batch that is sent again must find the first.
+    /// The state of an idempotent producer expires after this long without a batch, measured in log time. Values below
+    /// 5m are treated as 5m, so that a retried batch is recognized.
+    #[setting(default = "7d")]
     #[serde(with = "flotilla_types::duration")]
     pub producer_expiry: Duration,
-    /// Idempotent producers that one partition remembers. Beyond it, those that have been idle for 5m are forgotten.
-    /// Default 10000.
+    /// Number of idempotent producers tracked per partition. Beyond it, producers that have been idle for 5m are
+    /// evicted.
+    #[setting(default = 10000)]
     pub producers_max: u32,
-    /// A partition remembers up to this many times `producers_max` while its producers are not idle, and then refuses new
-    /// ones. Default 16.
+    /// A partition tracks up to this many times producers_max while its producers are not idle, and then rejects new
+    /// ones.
+    #[setting(default = 16)]
     pub producers_burst: u32,
-    /// The part of each shared table that one application cannot use. Default 5, which is reached long after health warns.
+    /// The percentage of each shared table, such as groups and offsets, that is reserved for other applications. 0 to
+    /// 50.
+    #[setting(default = 5)]
     pub reserve_percent: u32,
-    /// A topic or partition is not created if a node would have more replicas than this. Default 0: the server derives the
-    /// limit from its memory.
+    /// A topic or partition is not created if a node would have more replicas than this. With 0, the limit follows from
+    /// the node's memory.
+    #[setting(default = 0)]
     pub replicas_max: u32,
-    /// A node hands its leaderships over once it has been unable to reach another node for this long, while other nodes can
-    /// reach both. Default 2s. 0 disables this.
+    /// A node hands its leaderships over once it has been unable to reach another node for this long, while other nodes
+    /// can reach both. "0s" disables this.
+    #[setting(default = "2s")]
     #[serde(with = "flotilla_types::duration")]
     pub link_timeout: Duration,
-    /// How long creating a topic waits for its partitions to have leaders. Default 5s.
+    /// How long creating a topic waits for its partitions to have leaders.
+    #[setting(default = "5s")]
     #[serde(with = "flotilla_types::duration")]
     pub create_wait: Duration,
-    /// Longest time of a control call that another node must answer. Default 5s.
+    /// Timeout of a request that is forwarded to another node.
+    #[setting(default = "5s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub forward_timeout: Duration,
-    /// How long shutting down waits for answers in flight. Default 5s.
+    /// How long shutdown waits for requests in flight.
+    #[setting(default = "5s")]
     #[serde(with = "flotilla_types::duration")]
     pub drain_timeout: Duration,
-    /// Partitions of a new topic where the request says nothing. Default 1.
+    /// Default number of partitions of a new topic.
+    #[setting(default = 1)]
     pub default_partitions: u32,
-    /// Replicas of a new topic where the request says nothing, or all nodes if they are fewer. Default 3.
+    /// Default replication factor of a new topic, capped at the number of nodes.
+    #[setting(default = 3)]
     pub default_replication: u32,
-    /// Whether a request for replication factor 2, which tolerates no stopped node, gets 3. Default false.
+    /// Use replication factor 3 if a new topic, an update or a reassignment requests 2. With 2, a partition is offline
+    /// while either node is stopped.
+    #[setting(default = false)]
     pub round_up_replication: bool,
-    /// Whether a cluster with several racks is degraded while the loss of one would stop a shard. Default true.
+    /// If the nodes have several racks, report the shards that the loss of one rack would stop.
+    #[setting(default = true)]
     pub require_rack_redundancy: bool,
     /// The cluster's feature level rises once all nodes have been connected and have supported a higher one for this
-    /// long. Default 1h: the time in which an upgrade can be rolled back.
+    /// long. Until then an upgrade can be rolled back; `flotilla cluster upgrade hold` stops the timer.
+    #[setting(default = "1h")]
     #[serde(with = "flotilla_types::duration")]
     pub finalize_delay: Duration,
-    /// Clocks that differ by at most this much agree. A node whose clock differs more from the majority's ignores it.
-    /// Default 5s.
+    /// Maximum tolerated difference between clocks. A node ignores its own clock if it differs from the majority's by
+    /// more.
+    #[setting(default = "5s")]
     #[serde(with = "flotilla_types::duration")]
     pub max_clock_skew: Duration,
-    /// Whether a new node must be approved with `flotilla node add` before it joins. Default false.
+    /// Whether a new node must be approved with `flotilla node add` before it can join. Use the same value on all
+    /// nodes.
+    #[setting(default = false)]
     pub join_listed_only: bool,
     /// The balancer.
     pub balancer: BalancerConfig,
@@ -144,6 +189,7 @@ pub struct Config {
     /// Background verification of stored data.
     pub scrub: ScrubConfig,
     /// Whether damaged replicas are rebuilt. Not a setting of this table: the server copies `heal.automatic`.
+    #[setting(default = true)]
     #[serde(skip)]
     pub rebuild_damaged: bool,
     /// Not a setting of this table: the server copies it from `[archive]`.
@@ -152,68 +198,83 @@ pub struct Config {
 }
 
 /// The `[broker.scrub]` table.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct ScrubConfig {
-    /// Time between the starts of two background scrubs. Default 7d. 0 disables them.
+    /// Time between the starts of two scrubs. "0s" disables them; `flotilla cluster scrub` still works.
+    #[setting(default = "7d")]
     #[serde(with = "flotilla_types::duration")]
     pub period: Duration,
-    /// Read rate of all scrubs on this node. Default 8MiB, which the server raises on a large disk.
+    /// Read rate of all scrubs on this node. This default is raised so that a full disk takes half of the period.
+    #[setting(default = "8MiB")]
     pub bytes_per_second: ByteSize,
 }
 
-impl Default for ScrubConfig {
-    fn default() -> Self {
-        Self { period: Duration::from_secs(7 * 24 * 3600), bytes_per_second: ByteSize(8 << 20) }
-    }
-}
-
 /// The `[broker.groups]` table: consumer groups, on whichever node coordinates them.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct GroupsConfig {
-    /// Shards that share the groups by the hash of their names. Read once, when the cluster is set up.
-    /// Default 8.
+    /// Number of coordinator shards. A group is assigned to one by the hash of its name. Read only when the cluster is
+    /// bootstrapped. 1 to 1023.
+    #[setting(default = 8)]
     pub coordinators: u32,
-    /// Replicas of each coordinator, or all nodes if they are fewer. Default 3. A higher value also adds replicas to an
-    /// existing cluster, and a lower one removes none.
+    /// Replicas of each coordinator, from 3 to 7, or all nodes if there are fewer. A higher value also adds replicas to
+    /// an existing cluster, and a lower one removes none.
+    #[setting(default = 3)]
     pub replication_factor: u32,
-    /// A coordinator refuses new offsets and longer metadata once its committed offsets have this size. Default 256MiB.
+    /// A coordinator rejects new offsets and longer metadata once its committed offsets have this size. At most 1GiB.
+    #[setting(default = "256MiB")]
     pub offsets_bytes: ByteSize,
-    /// A member that is silent this long has left. Default 45s: longer than a garbage collection or a node's
-    /// restart. A heartbeat is held for at most a third of it.
+    /// A member that sends no heartbeat for this long is removed. Should be longer than a garbage collection pause or a
+    /// node restart. The coordinator holds a heartbeat (long poll) for at most a third of this time. At least three
+    /// times heartbeat_interval.
+    #[setting(default = "45s")]
     #[serde(with = "flotilla_types::duration")]
     pub session_timeout: Duration,
-    /// The lowest session timeout that a member of a classic Kafka group may request. Default 6s, as in Kafka.
+    /// The shortest session timeout that a member of a classic Kafka group may request.
+    #[setting(default = "6s")]
     #[serde(with = "flotilla_types::duration")]
     pub session_timeout_min: Duration,
-    /// The highest one. Default 30m, as in Kafka.
+    /// The longest session timeout that such a member may request.
+    #[setting(default = "30m")]
     #[serde(with = "flotilla_types::duration")]
     pub session_timeout_max: Duration,
-    /// How long the first rebalance of an empty classic Kafka group waits for more members. Default 3s, as in Kafka.
+    /// The first rebalance of an empty classic Kafka group waits this long for more members. If it is not set, --dev
+    /// uses 0.
+    #[setting(default = "3s")]
     #[serde(with = "flotilla_types::duration")]
     pub initial_rebalance_delay: Duration,
-    /// A member whose client has closed its connection, or died, has left unless it is heard of again within this
-    /// time. Default 3s: a lost connection is made again sooner. 0 turns it off: then only the session counts.
+    /// A member whose client has disconnected or crashed is removed unless its next heartbeat arrives within this time.
+    /// Clients reconnect sooner than that. 0 disables this, so that only session_timeout applies. Otherwise at least
+    /// 10ms.
+    #[setting(default = "3s")]
     #[serde(with = "flotilla_types::duration")]
     pub reconnect_timeout: Duration,
-    /// How often members are told to send a heartbeat where it is not held. Default 5s.
+    /// Heartbeat interval of a member while its heartbeats are not held. At least 10ms.
+    #[setting(default = "5s")]
     #[serde(with = "flotilla_types::duration")]
     pub heartbeat_interval: Duration,
-    /// The longest that a member may ask for to revoke partitions, before it is removed. Default 10m: a client asks
-    /// for its `max_poll_interval`, and is told what holds. One that does not ask has 30s, or this if it is less.
+    /// Maximum time that a member may request for revoking partitions before it is removed. A client requests its
+    /// max_poll_interval, and the response contains the effective value. The default is 30s, or this value if it is
+    /// lower. At least 10ms.
+    #[setting(default = "10m")]
     #[serde(with = "flotilla_types::duration")]
     pub rebalance_timeout_max: Duration,
-    /// Most members of one group. Default 1000.
+    /// Maximum number of members per group. 1 to 10000.
+    #[setting(default = 1000)]
     pub members_max: u32,
-    /// Offsets of a group without members, and of topics that no member of their group subscribes to, are forgotten
-    /// after this, by the log's time. Default 7d.
+    /// Committed offsets expire after this time, measured in log time, if the group has no members or no member
+    /// subscribes to their topic. At least 10ms.
+    #[setting(default = "7d")]
     #[serde(with = "flotilla_types::duration")]
     pub offsets_expiry: Duration,
-    /// Heartbeats held at once by this node as coordinator; more are answered at once. Default 16384.
+    /// Maximum number of heartbeats that this node holds as coordinator. Further heartbeats get an immediate response.
+    /// At least 1.
+    #[setting(default = 16384)]
     pub held_max: u32,
-    /// Heartbeats held at once that were passed to another node; more are passed without waiting there.
-    /// Default 4096.
+    /// Maximum number of heartbeats forwarded by this node that other nodes hold. Further heartbeats are not held
+    /// there. At least 1.
+    #[setting(default = 4096, advanced)]
     pub forwards_held_max: u32,
 }
 
@@ -221,13 +282,15 @@ pub struct GroupsConfig {
 const RECONNECT_GRACE_MAX: Duration = Duration::from_secs(300);
 
 /// The `[broker.queues]` table: queue groups, on the nodes that lead their partitions.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct QueuesConfig {
-    /// A new leader adds this to the leases of its predecessor. Default 2s: clients find a new leader sooner.
+    /// The time that a new leader adds to the leases of its predecessor, so that workers can extend them.
+    #[setting(default = "2s")]
     #[serde(with = "flotilla_types::duration")]
     pub reconnect_grace: Duration,
-    /// Has no effect, because waiting jobs are on disk. Default 1GiB.
+    /// Has no effect, because waiting jobs are on disk.
+    #[setting(default = "1GiB", advanced)]
     pub table_bytes: ByteSize,
     /// Not a setting. Tests lower the number of waiting jobs in memory, to at least 2, so that a few jobs suffice to park some.
     #[serde(skip)]
@@ -236,118 +299,28 @@ pub struct QueuesConfig {
 
 /// The `[broker.disk]` table: produce and topic creation stop at the soft limit, every append at the hard
 /// one; reads and deletes go on. A limit is the larger of its share and its bytes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct DiskConfig {
-    /// Default 10.
+    /// The soft limit as a percentage of the disk.
+    #[setting(default = 10)]
     pub soft_free_percent: u8,
-    /// Default 3GiB: memtables twice and the largest compaction fit.
+    /// The soft limit in bytes. The default has space for two sets of memtables and the largest compaction.
+    #[setting(default = "3GiB")]
     pub soft_free_bytes: ByteSize,
-    /// Default 5.
+    /// The hard limit as a percentage of the disk.
+    #[setting(default = 5)]
     pub hard_free_percent: u8,
-    /// Default 1GiB.
+    /// The hard limit in bytes.
+    #[setting(default = "1GiB")]
     pub hard_free_bytes: ByteSize,
-    /// Free space must exceed a limit by this share of the disk to leave it again. Default 2.
+    /// Writes resume once free space exceeds the limit by this percentage of the disk.
+    #[setting(default = 2, advanced)]
     pub hysteresis_percent: u8,
-    /// How often free space is looked at. Default 1s.
+    /// How often free space is checked.
+    #[setting(default = "1s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub interval: Duration,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            produce_in_flight_bytes: ByteSize(256 << 20),
-            produce_in_flight_shard_bytes: ByteSize(16 << 20),
-            produce_in_flight_shard_batches: 1024,
-            admission_wait: Duration::from_millis(250),
-            shed_after: Duration::from_millis(500),
-            overloaded_retry: Duration::from_millis(100),
-            produce_timeout: Duration::from_secs(30),
-            produce_timeout_max: Duration::from_secs(120),
-            store_baggage: true,
-            check_inline_bytes: ByteSize(64 << 10),
-            tail_bytes: ByteSize(128 << 20),
-            read_bytes: ByteSize(512 << 20),
-            fetch_max_bytes: ByteSize(8 << 20),
-            fetch_partition_bytes: ByteSize(1 << 20),
-            fetch_wait_max: Duration::from_secs(30),
-            fetch_max_partitions: 1024,
-            pool_threads: 8,
-            pool_queue: 1024,
-            reconcile_interval: Duration::from_secs(1),
-            plan_interval: Duration::from_secs(2),
-            balance_delay: Duration::from_secs(15),
-            balance_moves: 2048,
-            retention_interval: Duration::from_secs(10),
-            producer_expiry: Duration::from_secs(7 * 24 * 3600),
-            producers_max: 10_000,
-            producers_burst: 16,
-            reserve_percent: 5,
-            replicas_max: 0,
-            link_timeout: Duration::from_secs(2),
-            create_wait: Duration::from_secs(5),
-            forward_timeout: Duration::from_secs(5),
-            drain_timeout: Duration::from_secs(5),
-            default_partitions: 1,
-            default_replication: 3,
-            round_up_replication: false,
-            require_rack_redundancy: true,
-            finalize_delay: Duration::from_secs(3600),
-            max_clock_skew: Duration::from_secs(5),
-            join_listed_only: false,
-            balancer: BalancerConfig::default(),
-            moves: MovesConfig::default(),
-            disk: DiskConfig::default(),
-            groups: GroupsConfig::default(),
-            queues: QueuesConfig::default(),
-            transactions: TransactionsConfig::default(),
-            compaction: CompactionConfig::default(),
-            scrub: ScrubConfig::default(),
-            rebuild_damaged: true,
-            archive: ArchiveConfig::default(),
-        }
-    }
-}
-
-impl Default for GroupsConfig {
-    fn default() -> Self {
-        Self {
-            coordinators: 8,
-            replication_factor: 3,
-            offsets_bytes: ByteSize(256 << 20),
-            session_timeout: Duration::from_secs(45),
-            session_timeout_min: Duration::from_secs(6),
-            session_timeout_max: Duration::from_secs(30 * 60),
-            initial_rebalance_delay: Duration::from_secs(3),
-            reconnect_timeout: Duration::from_secs(3),
-            heartbeat_interval: Duration::from_secs(5),
-            rebalance_timeout_max: Duration::from_secs(600),
-            members_max: 1000,
-            offsets_expiry: Duration::from_secs(7 * 24 * 3600),
-            held_max: 16_384,
-            forwards_held_max: 4096,
-        }
-    }
-}
-
-impl Default for QueuesConfig {
-    fn default() -> Self {
-        Self { reconnect_grace: Duration::from_secs(2), table_bytes: ByteSize(1 << 30), window: None }
-    }
-}
-
-impl Default for DiskConfig {
-    fn default() -> Self {
-        Self {
-            soft_free_percent: 10,
-            soft_free_bytes: ByteSize(3 << 30),
-            hard_free_percent: 5,
-            hard_free_bytes: ByteSize(1 << 30),
-            hysteresis_percent: 2,
-            interval: Duration::from_secs(1),
-        }
-    }
 }
 
 /// Which setting is wrong and why.

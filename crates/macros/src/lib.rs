@@ -1,4 +1,5 @@
-//! Procedural macros for the broker's gate and the encodings of the state machines, and those that shorten the build.
+//! Procedural macros for the broker's gate, the encodings of the state machines and the node settings,
+//! and those that shorten the build.
 //!
 //! See "The build" in `docs/internals/performance.md`.
 
@@ -6,6 +7,7 @@ mod boxed;
 mod commit;
 mod operations;
 mod service;
+mod settings;
 mod variants;
 
 use proc_macro::TokenStream;
@@ -41,6 +43,15 @@ pub fn service(arguments: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_derive(Variants, attributes(kind, flatten, with))]
 pub fn variants(item: TokenStream) -> TokenStream {
     into_tokens(variants::expand(parse_macro_input!(item)))
+}
+
+/// Implements `Default` for a table of node settings. `#[setting(default = "5s")]` has a field's value as in the file, and
+/// `advanced` marks a setting that operators rarely need.
+///
+/// `scripts/generate-reference` writes `deploy/config/node.toml` from these attributes and the fields' doc comments.
+#[proc_macro_derive(Settings, attributes(setting))]
+pub fn settings(item: TokenStream) -> TokenStream {
+    into_tokens(settings::expand(parse_macro_input!(item)))
 }
 
 /// Expands to the abbreviated commit as a `&'static str`, or to `"unknown"` outside a checkout. The variable

@@ -1,6 +1,7 @@
 //! Settings of consensus: few, in units people use, the rest derived from them.
 
 use crate::error::Error;
+use flotilla_macros::Settings;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -9,77 +10,71 @@ use std::time::Duration;
 const MESSAGE_MOST_BYTES: usize = 32 << 20;
 
 /// Settings of every shard of a node. All nodes of a cluster should have the same timeouts.
-#[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// How often a leader checks whether its followers need a heartbeat or the commit index, in milliseconds. Default 300.
+    /// Interval at which the leader of an active shard checks whether a follower needs a heartbeat or the commit index.
+    #[setting(default = 300, advanced)]
     pub heartbeat_ms: u64,
-    /// Shortest time a follower waits beyond the leader's lease before it campaigns. Default 1000.
+    /// Minimum election timeout: how long a follower waits after the leader's lease has expired before it starts an
+    /// election. A leader serves reads without a round trip for 90 % of this time after a majority's acknowledgement,
+    /// so use the same value on all nodes.
+    #[setting(default = 1000)]
     pub election_min_ms: u64,
-    /// Longest such time; also the leader's lease. Default 1500: shards of a silent node have new leaders
-    /// soon after one lease and one heartbeat.
+    /// Maximum election timeout, and the duration of the leader's lease. With the default, the shards of an
+    /// unresponsive node have new leaders within 2 s: this time plus heartbeat_ms.
+    #[setting(default = 1500)]
     pub election_max_ms: u64,
-    /// A shard without writes is quiesced after this long. Default 5000: longer than pauses between bursts,
-    /// short against the life of an idle partition. 0 = never.
+    /// A shard without writes quiesces after this long: it releases its cache and has no timed work until the next
+    /// write. Should be longer than the gaps between bursts. 0 disables quiescence.
+    #[setting(default = 5000)]
     pub rest_after_ms: u64,
-    /// How often each pair of nodes exchanges a liveness frame. Default 300, as heartbeats.
+    /// Interval between liveness frames to each node. They renew read leases if this is at most a third of
+    /// election_max_ms.
+    #[setting(default = 300, advanced)]
     pub liveness_ms: u64,
-    /// A peer that was silent for this long does not work. Data connections and request threads get four times as long.
-    /// Default 1200.
+    /// A peer that sends nothing for this long does not work. Its leaders are replaced once election_max_ms has also
+    /// passed. Data connections and request threads count as stalled after four times as long.
+    #[setting(default = 1200)]
     pub liveness_timeout_ms: u64,
-    /// Most bytes of entries in one message or one read. Default 1 MiB: larger messages would delay other
-    /// shards on the same connection. At most 32 MiB.
+    /// Maximum bytes of entries in one message or one read. More would only delay other traffic on the same connection.
+    #[setting(default = 1048576, advanced)]
     pub message_max_bytes: usize,
-    /// Most append messages in flight to one replica of one shard. Default 32.
+    /// Maximum number of append messages in flight to one replica of one shard.
+    #[setting(default = 32, advanced)]
     pub pipeline_max_messages: usize,
-    /// Most bytes of entries in flight to one replica of one shard. Default 8 MiB.
+    /// Maximum bytes of entries in flight to one replica of one shard.
+    #[setting(default = 8388608, advanced)]
     pub pipeline_max_bytes: usize,
-    /// How fast the replicas of partitions that this node leads catch up, all together, while records are
-    /// written. Also the default of the rate at which a node receives new replicas. Default 64 MiB. 0 = no limit.
+    /// Total rate limit for replicas that are catching up on partitions led by this node, in addition to new records.
+    /// Applies only while records are being written, and not to a replica that is needed for a majority. 0 means no
+    /// limit. Also the rate at which each node receives new replicas, until `flotilla cluster balance --rate` is used.
+    /// This default is raised so that a full disk is copied in six hours.
+    #[setting(default = 67108864)]
     pub catch_up_bytes_per_second: u64,
-    /// Recent entries kept in memory per shard, in bytes. Default 4 MiB, or eight batches where those are larger.
+    /// Size of the cache of recent entries per shard, in bytes. It holds eight batches if those are larger.
+    #[setting(default = 4194304, advanced)]
     pub cache_shard_bytes: usize,
-    /// The same for the whole node. Default 128 MiB. Entries that are not synced yet are kept beyond it.
-    /// Applied entries are kept by leaders only, and take at most half of it.
+    /// Size of that cache for the whole node, not counting entries that are not synced yet. Only leaders cache applied
+    /// entries, which use at most half of it.
+    #[setting(default = 134217728)]
     pub cache_node_bytes: usize,
-    /// Most commands of one shard that wait for its consensus core. Default 4096.
+    /// Maximum number of commands queued for the Raft task of one shard.
+    #[setting(default = 4096, advanced)]
     pub proposals_max: usize,
-    /// Longest wait for the answer to a vote request or a leadership transfer. Default 1000.
+    /// Timeout of a vote or leadership transfer request.
+    #[setting(default = 1000, advanced)]
     pub call_timeout_ms: u64,
-    /// Longest time for sending and installing one snapshot. Default 60000: a shard's state is megabytes at
-    /// most.
+    /// Timeout for sending and installing one snapshot. A snapshot holds only a shard's small state, megabytes at most.
+    #[setting(default = 60000, advanced)]
     pub snapshot_timeout_ms: u64,
-    /// Longest time for transferring leadership at shutdown. Default 5000.
+    /// Timeout for transferring leadership at shutdown.
+    #[setting(default = 5000)]
     pub handover_timeout_ms: u64,
     /// Small batches are gathered for this long even on an idle node. Not a setting: simulations raise it, so that a few
     /// producers share entries.
     #[serde(skip)]
     pub gathering_min: Duration,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            heartbeat_ms: 300,
-
-            election_min_ms: 1000,
-            election_max_ms: 1500,
-            rest_after_ms: 5000,
-            liveness_ms: 300,
-            liveness_timeout_ms: 1200,
-            message_max_bytes: 1 << 20,
-            pipeline_max_messages: 32,
-            pipeline_max_bytes: 8 << 20,
-            catch_up_bytes_per_second: 64 << 20,
-            cache_shard_bytes: 4 << 20,
-            cache_node_bytes: 128 << 20,
-            proposals_max: 4096,
-            call_timeout_ms: 1000,
-            snapshot_timeout_ms: 60_000,
-            handover_timeout_ms: 5000,
-            gathering_min: Duration::ZERO,
-        }
-    }
 }
 
 impl Config {

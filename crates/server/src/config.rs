@@ -1,7 +1,7 @@
 //! What an operator may set: defaults, then the file, then `FLOTILLA_…`, then the command line.
 //!
-//! Each crate owns its own table; this file composes them and adds what is the process's own. Every key is
-//! shown with its default and reason in `deploy/config/node.toml`.
+//! Each crate owns its own table; this file composes them and adds what is the process's own. `deploy/config/node.toml`
+//! is generated from the fields that have `#[setting]`.
 
 mod addresses;
 mod archive;
@@ -29,6 +29,7 @@ pub(crate) use listeners::ListenerSecurity;
 pub use sources::{LoadError, Overrides, ignored_variables, keys, load};
 pub use telemetry::{MetricsExport, Telemetry, Traces};
 
+use flotilla_macros::Settings;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -109,36 +110,58 @@ pub struct InitialNode {
 }
 
 /// Where the node listens, `host:port` each; port 0 takes a free one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Listen {
-    /// gRPC for clients. Default `127.0.0.1:7401`: nothing is open to others until it is configured.
+    /// gRPC for clients.
+    #[setting(default = "127.0.0.1:7401")]
     pub client: String,
-    /// gRPC for other nodes. Default `127.0.0.1:7501`. A port of its own, so that bulk reads never delay votes.
+    /// gRPC for other nodes. The port is separate so that bulk reads never delay votes. Only nodes should be able to
+    /// reach it.
+    #[setting(default = "127.0.0.1:7501")]
     pub peer: String,
-    /// Liveness, readiness and metrics. Default `127.0.0.1:7601`.
+    /// /healthz, /readyz and /metrics.
+    #[setting(default = "127.0.0.1:7601")]
     pub http: String,
-    /// The Kafka protocol. Default empty: disabled.
+    /// The Kafka protocol, for example "127.0.0.1:9092"; see docs/operating/kafka.md. The port has the TLS and
+    /// authentication of the client port. Empty disables it. If it is not set, --dev uses 127.0.0.1:9092, or else a
+    /// free port. Named listeners can follow, for clients that need other addresses:
+    /// "0.0.0.0:9092,outside=0.0.0.0:29092".
+    #[setting(default = "")]
     pub kafka: String,
-    /// The web console, the HTTP API and the schema registry's REST API. Default empty: disabled.
+    /// The web console and the schema registry's REST API, for example "127.0.0.1:7801". The port has the TLS and
+    /// authentication of the client port. Empty disables it. If it is not set, --dev uses the client port plus 400 on
+    /// 127.0.0.1, or else a free port.
+    #[setting(default = "")]
     pub web: String,
-    /// Host names that requests to `web` may use, in addition to the node's own. Default empty.
+    /// Host names that requests to `web` may use, such as that of a load balancer. IP addresses, localhost, the host in
+    /// `web` and the advertised hosts are always accepted. "*" accepts all names, which removes the protection against
+    /// DNS rebinding.
+    #[setting(default = [])]
     pub web_hosts: Vec<String>,
-    /// Whether `web` serves the console. Default true.
+    /// Serve the console on `web`, below /console/. If false, the port serves only the registry's REST API, unless
+    /// `api` is set.
+    #[setting(default = true)]
     pub console: bool,
-    /// Whether `web` serves the HTTP API for records and queues. Default: the value of `console`.
+    /// Serve the HTTP API for records and queues on `web`, below /v1/, and the protocol of SQS. If it is not set, it
+    /// has the value of `console`.
+    #[setting(default = true)]
     pub api: bool,
-    /// Whether other machines may reach a new node that does not ask who they are. Default false: it is not made.
+    /// Allow --init for a node that other hosts can reach without authentication, which gives them full access. An
+    /// existing node starts regardless of this setting and logs a warning.
+    #[setting(default = false)]
     pub insecure: bool,
 }
 
 /// The node's advertised addresses, `host:port` each. Default empty: its entry in `initial_nodes`, or else `listen`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Advertise {
-    /// For clients.
+    /// The address for clients.
+    #[setting(default = "")]
     pub client: String,
-    /// For other nodes.
+    /// The address for other nodes.
+    #[setting(default = "")]
     pub peer: String,
 }
 
@@ -160,142 +183,199 @@ pub struct Kafka {
 }
 
 /// Bounds of the client listener. Each has a metric.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// Connections at once; one more is closed as soon as it is accepted. Default 4096.
+    /// Maximum number of open connections; further ones are closed as soon as they are accepted. Lowered at startup if
+    /// the limit on open files requires it.
+    #[setting(default = 4096)]
     pub connections: u32,
-    /// Connections at once from one address, as long as no call on them has said who makes it. Default 0: as many as
-    /// `connections`, because many clients may share an address.
+    /// Maximum number of unauthenticated connections from one address (see `[auth]`), so that one host cannot use up all
+    /// connections. Many clients may share an address. 0 means the same as `connections`.
+    #[setting(default = 0)]
     pub connections_per_address: u32,
-    /// Maximum number of open connections to `listen.web`. Default 512.
+    /// Maximum number of connections to listen.web. If open files are limited, it is lowered in proportion to
+    /// `connections`.
+    #[setting(default = 512)]
     pub web_connections: u32,
-    /// Maximum number of open connections to `listen.kafka`. Default 4096.
+    /// Maximum number of connections to listen.kafka. It is lowered in the same way as web_connections.
+    #[setting(default = 4096)]
     pub kafka_connections: u32,
-    /// How long a new connection may take to send the HTTP/2 preface. Default 5s, against clients that
-    /// open connections and say nothing. Also limits the SASL login of a Kafka client.
+    /// Time allowed for a new connection to send its HTTP/2 preface. Protects against clients that connect and send
+    /// nothing. A Kafka client that needs a token has this long again to complete SASL.
+    #[setting(default = "5s")]
     #[serde(with = "flotilla_types::duration")]
     pub handshake_timeout: Duration,
-    /// A connection without a call for this long is closed. Default 10m.
+    /// A connection without requests for this long is closed.
+    #[setting(default = "10m")]
     #[serde(with = "flotilla_types::duration")]
     pub idle_timeout: Duration,
-    /// How often a silent connection is pinged. Default 20s, below what load balancers forget after.
+    /// Interval between pings on an idle connection, which keep load balancers from dropping it.
+    #[setting(default = "20s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub keepalive_interval: Duration,
-    /// A ping that is not answered for this long closes the connection. Default 10s.
+    /// The connection is closed if a ping is not acknowledged within this time.
+    #[setting(default = "10s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub keepalive_timeout: Duration,
-    /// Calls at once on one connection. Default 256.
+    /// Maximum number of concurrent requests on one connection.
+    #[setting(default = 256)]
     pub streams_per_connection: u32,
-    /// Bytes of a call's headers. Default 16KiB.
+    /// Maximum size of a request's headers.
+    #[setting(default = "16KiB")]
     pub header_list_bytes: ByteSize,
-    /// Largest batch taken, and so the largest `max_batch_bytes` that a topic can be given through this node. Default 64MiB,
-    /// the maximum.
+    /// Maximum batch size. Also the highest max_batch_bytes that can be set for a topic through this node.
+    #[setting(default = "64MiB")]
     pub message_bytes: ByteSize,
-    /// Batches of one produce stream that wait for their answer; the stream is read no further before
-    /// one is answered. Default 1024.
+    /// Maximum number of batches in flight on one produce stream. At this limit the node stops reading from the stream.
+    #[setting(default = 1024)]
     pub produce_in_flight_stream: u32,
-    /// The deadline of a call that brings none. Default 30s.
+    /// Default deadline for requests that set none.
+    #[setting(default = "30s")]
     #[serde(with = "flotilla_types::duration")]
     pub deadline: Duration,
-    /// Largest HTTP/2 window of one stream: what a producer may send in one round trip. Default 0, which derives it from
-    /// `receive_bytes`.
+    /// Maximum HTTP/2 window of one stream, which limits what a producer can send per round trip. With 0, it is 1/24 of
+    /// the connection's window. That is also its cap, so that many small requests do not close the connection.
+    #[setting(default = "0B")]
     pub stream_window_bytes: ByteSize,
-    /// Largest HTTP/2 window of one connection. Default 0, which derives it from `stream_window_bytes` or `receive_bytes`.
+    /// Maximum HTTP/2 window of one connection. With 0, it is 24 times `stream_window_bytes` if that is set, and
+    /// otherwise 1/8 of `receive_bytes`, within 24MiB to 1GiB. For high-latency links, leave both at 0 and raise
+    /// `receive_bytes`.
+    #[setting(default = "0B")]
     pub connection_window_bytes: ByteSize,
-    /// Bytes of requests that all connections together may have sent and the node has not read: what overload may cost in
-    /// memory before anything is refused. A connection's window grows from this budget while it limits the client, and
-    /// unused windows shrink when the budget runs low. Default 2GiB. At least 64KiB for each of `connections`.
+    /// Total HTTP/2 receive window of all connections: the memory that unread requests can use under overload before
+    /// any is rejected. A connection's window grows while it limits the client, and unused windows shrink when this
+    /// budget runs low. A typical client with one produce stream can fill 1/24 of its connection's window. At least
+    /// 64KiB times `connections`.
+    #[setting(default = "2GiB")]
     pub receive_bytes: ByteSize,
-    /// Memory for the gRPC requests that are being received or handled, by their decompressed size. Further requests wait.
-    /// Default 4GiB.
+    /// Memory for the gRPC requests that are being received or handled, by their decompressed size. Further requests
+    /// wait. 32MiB to 8GiB.
+    #[setting(default = "4GiB")]
     pub request_bytes: ByteSize,
-    /// Memory for the requests of Kafka clients. Default 512MiB.
+    /// Memory for the requests of Kafka clients. 32MiB to 4GiB.
+    #[setting(default = "512MiB")]
     pub kafka_buffer_bytes: ByteSize,
-    /// Memory for the request bodies and exports of the web port. Default 256MiB.
+    /// Memory for the request bodies and exports of the web port. A request that does not fit gets status 429. 64MiB to
+    /// 2GiB.
+    #[setting(default = "256MiB")]
     pub web_buffer_bytes: ByteSize,
-    /// The memory from which the node derives its budget, if it is less than that of the machine or container. Default 0: all
-    /// of it.
+    /// The memory from which the node derives its budget; see docs/operating/sizing.md. With 0, it is that of the
+    /// machine or container. Memory settings that have their default value are lowered to their share of it.
+    #[setting(default = "0B")]
     pub memory_bytes: ByteSize,
-    /// How long a stopping node waits for calls to end before it closes connections. Default 5s.
+    /// How long a node that is shutting down waits for requests to finish before it closes their connections.
+    #[setting(default = "5s")]
     #[serde(with = "flotilla_types::duration")]
     pub drain_timeout: Duration,
 }
 
 /// The connections between nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Peer {
-    /// Bytes waiting for one peer, per lane; beyond it, senders wait. Default 32MiB.
+    /// Maximum bytes queued for one peer, per lane. Senders block when the queue is full.
+    #[setting(default = "32MiB")]
     pub queue_bytes: ByteSize,
-    /// Frames are put together up to about this many bytes. Default 1MiB.
+    /// Approximate maximum size of a packet of frames. Larger packets would delay other traffic on the same connection.
+    #[setting(default = "1MiB", advanced)]
     pub packet_bytes: ByteSize,
-    /// How long connecting, and the hello, may take. Default 2s.
+    /// Timeout for connecting and for the handshake.
+    #[setting(default = "2s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub connect_timeout: Duration,
-    /// First pause after a lost connection. Default 50ms; doubled each time, with jitter.
+    /// Minimum reconnect backoff. After four quick attempts it doubles up to the maximum, with jitter.
+    #[setting(default = "50ms", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub reconnect_min: Duration,
-    /// Longest such pause. Default 2s.
+    /// Maximum reconnect backoff.
+    #[setting(default = "2s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub reconnect_max: Duration,
-    /// How often a connection is pinged. Default 5s. Raft notices silence by itself, sooner.
+    /// Interval between keepalive pings. Raft detects an unresponsive peer sooner; the pings close its dead
+    /// connections.
+    #[setting(default = "5s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub keepalive_interval: Duration,
-    /// A ping that is not answered for this long closes the connection. Default 5s.
+    /// The connection is closed if a ping is not acknowledged within this time.
+    #[setting(default = "5s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub keepalive_timeout: Duration,
-    /// HTTP/2 window of one stream. Default 8MiB.
+    /// HTTP/2 window of one stream. Entries of many partitions share one stream.
+    #[setting(default = "8MiB")]
     pub stream_window_bytes: ByteSize,
-    /// HTTP/2 window of one connection. Default 64MiB.
+    /// HTTP/2 window of one connection.
+    #[setting(default = "64MiB")]
     pub connection_window_bytes: ByteSize,
-    /// Connections taken from other nodes. Default 256: three to six per node, and room for half-dead ones.
+    /// Maximum number of connections from other nodes: three to six per node, plus headroom for half-open ones.
+    #[setting(default = 256)]
     pub connections: u32,
-    /// Threads that carry Raft and its traffic, and nothing else. Default 0: half of the CPUs, at most 16.
+    /// Threads dedicated to Raft and its traffic. 0 means half of the CPUs, at most 16. A node opens one connection for
+    /// entries to each peer for every two threads, at most four.
+    #[setting(default = 0)]
     pub threads: u32,
 }
 
 /// Recovery from a lost or quarantined store.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Heal {
-    /// Whether the node rebuilds its replicas from the other nodes without `flotilla node heal`. Default true.
+    /// Replace an empty, damaged or outdated data directory and rebuild its replicas from the other nodes. If false,
+    /// the node stays quarantined until `flotilla node heal N`. A second quarantine within 24 hours of uptime always
+    /// requires that command, because the disk is probably failing. If false, single damaged replicas are not rebuilt
+    /// either.
+    #[setting(default = true)]
     pub automatic: bool,
 }
 
 /// Who may call. Tokens and access rules are the cluster's, not the node's.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Auth {
-    /// Whether clients must say who they are. Default `off`.
+    /// "off": tokens are ignored and every client has full access. "optional": a client that sends a token is
+    /// authenticated and subject to ACLs, and all others have full access; for migrating clients. "required": every
+    /// request needs a valid token or a client certificate signed by a CA in tls.ca.
+    #[setting(default = "off")]
     pub mode: AuthMode,
-    /// File with the tokens of administrators, one a line, for a cluster that has no other yet. Whoever has one may do
-    /// everything on this node. Default empty: none.
+    /// File with administrator tokens, one per line, for bootstrapping a cluster that has no tokens yet. Each grants
+    /// full access on this node. Create one with `flotilla token generate`. Empty for none.
+    #[setting(default = "")]
     pub admin_token_file: PathBuf,
-    /// Kafka's `ssl.principal.mapping.rules`, for the client certificates on all ports. Default empty: the subject.
+    /// Maps the subjects of client certificates to principals on all ports, like Kafka's ssl.principal.mapping.rules:
+    /// `RULE:^CN=([^,]+),OU=Services$/$1/L,DEFAULT`. Empty keeps each subject.
+    #[setting(default = "")]
     pub principal_mapping_rules: String,
     /// The `[auth.openid]` table.
     pub openid: Openid,
 }
 
 /// The OpenID provider whose tokens count too. Default: none.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Openid {
-    /// What its tokens have as `iss`, to the letter.
+    /// The exact value required in the "iss" claim.
+    #[setting(default = "")]
     pub issuer: String,
-    /// What tokens for this cluster have in `aud`.
+    /// The value required in the "aud" claim.
+    #[setting(default = "")]
     pub audience: String,
-    /// Whether a token without `aud` is refused. If not, `audience` may be empty, which accepts any. Default `true`.
+    /// Whether a token without an "aud" claim is refused. If false, an empty audience accepts every token of the
+    /// issuer.
+    #[setting(default = true)]
     pub require_audience: bool,
-    /// The provider's JSON Web Key Set: a file, or the `https://` URL of the key set or of a discovery document. Default
-    /// empty: the discovery document of `issuer`.
+    /// The provider's public keys: the HTTPS URL of its key set (jwks_uri) or discovery document, fetched every five
+    /// minutes, or a file with the key set, reloaded when it changes. If empty, the issuer's discovery document is
+    /// used.
+    #[setting(default = "")]
     pub keys: String,
-    /// File with the authorities of that address's certificate. Default empty: those that the machine trusts.
+    /// File with the CA certificates that verify that URL. If empty, the system's trusted CAs are used.
+    #[setting(default = "")]
     pub ca: PathBuf,
-    /// File with a bearer token for that URL, read before each fetch. Default empty: none.
+    /// File with a bearer token for that URL, as Kubernetes requires. It is read before each fetch. Empty for none.
+    #[setting(default = "")]
     pub token_file: PathBuf,
-    /// The claim that names the principal. Default `sub`.
+    /// The claim that contains the principal's name.
+    #[setting(default = "sub")]
     pub principal_claim: String,
 }
 
@@ -313,14 +393,15 @@ pub enum AuthMode {
 }
 
 /// What the node says of itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Log {
-    /// `error`, `warn`, `info`, `debug` or `trace`, or targets with levels as in
-    /// `info,flotilla_raft=debug`. Default `info,openraft=warn`: the consensus library tells of every
-    /// step of every shard at `info`, and has that level only where it is named.
+    /// off, error, warn, info, debug or trace, or per-target levels. Reloaded on SIGHUP
+    /// (docs/operating/observing.md#logs). openraft logs every step of every shard, so only its warnings are enabled.
+    #[setting(default = "info,openraft=warn")]
     pub level: String,
-    /// `text` or `json`. Default `text`.
+    /// text or json
+    #[setting(default = "text")]
     pub format: LogFormat,
 }
 
@@ -368,95 +449,6 @@ impl Default for Config {
             web_is_automatic: false,
             kafka_is_automatic: false,
         }
-    }
-}
-
-impl Default for Openid {
-    fn default() -> Self {
-        Self {
-            issuer: String::new(),
-            audience: String::new(),
-            require_audience: true,
-            keys: String::new(),
-            ca: PathBuf::new(),
-            token_file: PathBuf::new(),
-            principal_claim: "sub".to_owned(),
-        }
-    }
-}
-
-impl Default for Listen {
-    fn default() -> Self {
-        let at = |port: u16| format!("127.0.0.1:{port}");
-        Self {
-            client: at(7401),
-            peer: at(7501),
-            http: at(7601),
-            kafka: String::new(),
-            web: String::new(),
-            web_hosts: Vec::new(),
-            console: true,
-            api: true,
-            insecure: false,
-        }
-    }
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            connections: 4096,
-            connections_per_address: 0,
-            web_connections: 512,
-            kafka_connections: 4096,
-            handshake_timeout: Duration::from_secs(5),
-            idle_timeout: Duration::from_secs(600),
-            keepalive_interval: Duration::from_secs(20),
-            keepalive_timeout: Duration::from_secs(10),
-            streams_per_connection: 256,
-            header_list_bytes: ByteSize(16 << 10),
-            message_bytes: ByteSize(flotilla_types::limits::LARGE_RECORD_MAX_BYTES as u64),
-            produce_in_flight_stream: 1024,
-            deadline: Duration::from_secs(30),
-            stream_window_bytes: ByteSize(0),
-            connection_window_bytes: ByteSize(0),
-            receive_bytes: ByteSize(2 << 30),
-            request_bytes: ByteSize(4 << 30),
-            kafka_buffer_bytes: ByteSize(flotilla_kafka::BUFFER_BYTES as u64),
-            web_buffer_bytes: ByteSize(256 << 20),
-            memory_bytes: ByteSize(0),
-            drain_timeout: Duration::from_secs(5),
-        }
-    }
-}
-
-impl Default for Peer {
-    fn default() -> Self {
-        Self {
-            queue_bytes: ByteSize(32 << 20),
-            packet_bytes: ByteSize(1 << 20),
-            connect_timeout: Duration::from_secs(2),
-            reconnect_min: Duration::from_millis(50),
-            reconnect_max: Duration::from_secs(2),
-            keepalive_interval: Duration::from_secs(5),
-            keepalive_timeout: Duration::from_secs(5),
-            stream_window_bytes: ByteSize(8 << 20),
-            connection_window_bytes: ByteSize(64 << 20),
-            connections: 256,
-            threads: 0,
-        }
-    }
-}
-
-impl Default for Heal {
-    fn default() -> Self {
-        Self { automatic: true }
-    }
-}
-
-impl Default for Log {
-    fn default() -> Self {
-        Self { level: "info,openraft=warn".to_owned(), format: LogFormat::Text }
     }
 }
 

@@ -2,6 +2,7 @@
 //! reasons, in `database`.
 
 use crate::error::OpenError;
+use flotilla_macros::Settings;
 use flotilla_types::bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -10,71 +11,63 @@ const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
 
 /// The table `[store]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Memory for write buffers (half of it) and for blocks read (a quarter). Default 512MiB: four write
-    /// buffers of 64MiB, beyond which throughput did not grow when it was measured. At least 16MiB.
+    /// Memory budget: half for write buffers and a quarter for the block cache. The default gives four write buffers of
+    /// 64MiB; more did not increase throughput in measurements. At least 16MiB.
+    #[setting(default = "512MiB")]
     pub memory: ByteSize,
-    /// Size of the write-ahead log after which the rows that keep its oldest file alive are flushed. Default
-    /// 256MiB. Bounds the time of a start, which reads all of it. At least 1MiB.
+    /// When the write-ahead log reaches this size, the rows in its oldest file are flushed. This bounds startup time,
+    /// because the whole log is read at startup. At least 1MiB.
+    #[setting(default = "256MiB")]
     pub wal_max_bytes: ByteSize,
-    /// Most bytes in one commit. Default 16MiB, which amortizes slow syncs. Commits are smaller while the disk's
-    /// bandwidth would make them slow. One larger write is still one commit. At least 64KiB.
+    /// Maximum size of one commit. While the disk needs more than 50 ms for a commit, in addition to the fsync latency,
+    /// commits shrink, down to 1MiB. A single larger write is still one commit. At least 64KiB.
+    #[setting(default = "16MiB")]
     pub commit_max_bytes: ByteSize,
-    /// Payloads of a commit with at least so many bytes of them go straight to segments: the disk writes them once, and
-    /// syncs once more. Default 128KiB. 0 = those of all commits.
+    /// A commit with at least this many payload bytes writes them directly to segment files. They are then written once
+    /// instead of twice, at the cost of two fsyncs instead of one. 0 applies this to all commits.
+    #[setting(default = "128KiB", advanced)]
     pub segment_from_bytes: ByteSize,
-    /// Bytes that may wait for the writer; appends wait for room. Default 64MiB. At least 1MiB, and no less
-    /// than the largest batch.
+    /// Maximum bytes queued for the log writer. Appends block when the queue is full. At least 1MiB, and no less than
+    /// the maximum batch size.
+    #[setting(default = "64MiB")]
     pub queue_max_bytes: ByteSize,
-    /// How long applied changes wait for another commit to join, before they are written alone. Default 20ms.
-    /// At most 1s.
+    /// How long applied changes wait to share a commit with log entries before they are committed separately. At most
+    /// 1s.
+    #[setting(default = "20ms", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub apply_wait_max: Duration,
-    /// A sync or another disk operation that takes longer ends the process, so that other nodes take over and a supervisor starts this one again. Default
-    /// 60s: until then, a hung disk can stall the partitions that the node leads. Between 1s and 10m.
+    /// The process exits if an fsync or another disk operation takes longer, so that other nodes take over and a
+    /// supervisor restarts this one. Between 1s and 10m.
+    #[setting(default = "60s")]
     #[serde(with = "flotilla_types::duration")]
     pub sync_timeout: Duration,
-    /// Threads for flushing and compacting. Default 2. Between 1 and 64.
+    /// Threads for flushing and compacting. Between 1 and 64.
+    #[setting(default = 2, advanced)]
     pub background_jobs: u32,
-    /// Size of a segment. Default 128MiB. Smaller files give space back sooner, larger ones are
-    /// fewer to keep open. At least 1MiB.
+    /// Size of a segment. Smaller files free space sooner, larger ones need fewer open files. At least 1MiB.
+    #[setting(default = "128MiB")]
     pub blob_file_bytes: ByteSize,
-    /// Payloads of at least this size are stored in segments, so that compaction moves only their rows. Default
-    /// 512B. At least 1.
+    /// Payloads of at least this size are stored in segments, so that compaction moves only their rows. At least 1.
+    #[setting(default = "512B", advanced)]
     pub blob_min_bytes: ByteSize,
-    /// Has no effect. Releases up to 0.2.0 had this setting, so it is still accepted. At most 100.
+    /// Has no effect, and is accepted so that older configurations stay valid. At most 100.
+    #[setting(default = 25)]
     pub blob_gc_percent: u8,
-    /// Interval between two checks for purged space that rewriting a file can free. Default 10s. At most 1h.
+    /// Interval between checks for purged space that rewriting a file can free. At most 1h.
+    #[setting(default = "10s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub compaction_pause: Duration,
-    /// Files the database keeps open; an eighth as many segments, at most 256, stay open too. Default 2048. At least 64.
+    /// Maximum number of open database files. In addition, an eighth as many segments stay open, at most 256. Lowered
+    /// at startup if the limit on open files requires it. At least 64.
+    #[setting(default = 2048)]
     pub files_open_max: u32,
-    /// Largest size of the file `ballast`, which an operator can delete when the disk is full. Default 1GiB,
-    /// or 2 % of the disk if that is less. 0 keeps none.
+    /// Maximum size of the file `ballast`, which an operator can delete when the disk is full. Capped at 2 % of the
+    /// disk. 0 disables it.
+    #[setting(default = "1GiB")]
     pub ballast_max_bytes: ByteSize,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            memory: ByteSize(512 * MIB),
-            wal_max_bytes: ByteSize(256 * MIB),
-            commit_max_bytes: ByteSize(16 * MIB),
-            segment_from_bytes: ByteSize(128 * KIB),
-            queue_max_bytes: ByteSize(64 * MIB),
-            apply_wait_max: Duration::from_millis(20),
-            sync_timeout: Duration::from_secs(60),
-            background_jobs: 2,
-            blob_file_bytes: ByteSize(128 * MIB),
-            blob_min_bytes: ByteSize(512),
-            blob_gc_percent: 25,
-            compaction_pause: Duration::from_secs(10),
-            files_open_max: 2048,
-            ballast_max_bytes: ByteSize(1 << 30),
-        }
-    }
 }
 
 impl Config {

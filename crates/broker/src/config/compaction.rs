@@ -1,40 +1,34 @@
 //! The `[broker.compaction]` table.
 
 use super::InvalidConfig;
+use flotilla_macros::Settings;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::limits::CHUNK_MAX_BYTES;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The `[broker.compaction]` table. The values of a partition's leader apply.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct CompactionConfig {
-    /// Interval between checks for partitions that need a pass. Default 15s.
+    /// Interval between checks for partitions that need a compaction pass.
+    #[setting(default = "15s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub interval: Duration,
-    /// A pass starts when the uncompacted bytes reach both this size and the compacted bytes. Default 1MiB, so that a small
-    /// partition is not rewritten at every check.
+    /// A pass starts when a partition's uncompacted bytes reach both this size and its compacted bytes.
+    #[setting(default = "1MiB", advanced)]
     pub min_dirty_bytes: ByteSize,
-    /// A pass also starts when a record has been eligible for this long. Default 1d.
+    /// A pass also starts when a record has been eligible for compaction for this long.
+    #[setting(default = "1d")]
     #[serde(with = "flotilla_types::duration")]
     pub max_delay: Duration,
-    /// Target size of a chunk. Default 128MiB, the maximum.
+    /// Target size of a chunk file, at most 128MiB. A partition has at most 32,768 chunks.
+    #[setting(default = "128MiB")]
     pub chunk_bytes: ByteSize,
-    /// Memory for the keys of one pass, at 32 bytes per key. Default 128MiB. More keys take several passes.
+    /// Memory for the keys of one pass, at 32 bytes per key. More keys take several passes. A node runs one pass at a
+    /// time.
+    #[setting(default = "128MiB")]
     pub map_bytes: ByteSize,
-}
-
-impl Default for CompactionConfig {
-    fn default() -> Self {
-        Self {
-            interval: Duration::from_secs(15),
-            min_dirty_bytes: ByteSize(1 << 20),
-            max_delay: Duration::from_secs(24 * 3600),
-            chunk_bytes: ByteSize(CHUNK_MAX_BYTES),
-            map_bytes: ByteSize(128 << 20),
-        }
-    }
 }
 
 impl CompactionConfig {

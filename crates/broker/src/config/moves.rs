@@ -1,62 +1,56 @@
 //! The `[broker.balancer]` and `[broker.moves]` tables.
 
+use flotilla_macros::Settings;
 use flotilla_types::bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The `[broker.balancer]` table. The values of the controller's leader apply.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct BalancerConfig {
-    /// Whether the balancer runs, until an operator switches it on or off for the cluster. Default true.
+    /// Whether the balancer runs, until `flotilla cluster balance on` or `off` is used. Set the same value on all
+    /// nodes.
+    #[setting(default = true)]
     pub enabled: bool,
-    /// The replicas of a node that has been unreachable for this long are replaced. Default 15m: longer than a reboot.
+    /// The replicas of a node that has been unreachable for this long are replaced on other nodes. Should be longer
+    /// than a reboot.
+    #[setting(default = "15m")]
     #[serde(with = "flotilla_types::duration")]
     pub node_down_after: Duration,
-    /// Replicas move away from a disk that is fuller than this. Default 80: produce stops at 90.
+    /// Replicas move away from a disk that is fuller than this, and onto a disk only up to 5 points below it. Producing
+    /// stops at 90 by default.
+    #[setting(default = 80)]
     pub disk_percent: u8,
-    /// How often disk usage and partition sizes are checked. Default 1m.
+    /// How often disk usage and partition sizes are checked. Changes of nodes and topics are handled immediately.
+    #[setting(default = "1m", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub interval: Duration,
-    /// No move starts while this many shards move, except away from a node that is down. Default 64, which leaves most
-    /// of `moves.shards_max` to drains.
+    /// The balancer starts no move while this many shards are moving, except to replace a node that is down.
+    #[setting(default = 64, advanced)]
     pub moves_max: u32,
-    /// No move starts for this long after one of the balancer's moves was cancelled, except away from a node that is
-    /// down. Default 10m.
+    /// How long the balancer starts no move after one of its moves was cancelled, except to replace a node that is
+    /// down.
+    #[setting(default = "10m", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub pause_after_cancel: Duration,
 }
 
 /// The `[broker.moves]` table: limits for all moves, and for healing.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct MovesConfig {
-    /// No further shard starts to move for a drain or a node that is down while this many do. Default 256.
+    /// No further shard starts to move for a drain or a node that is down while this many are moving.
+    #[setting(default = 256)]
     pub shards_max: u32,
-    /// Membership changes that this node has in flight as a leader. Default 16: each one syncs on all replicas, and
-    /// produce requests wait behind those syncs.
+    /// Maximum membership changes that this node has in flight as a leader. Higher values move and heal many small
+    /// partitions faster, at the cost of produce latency.
+    #[setting(default = 16, advanced)]
     pub steps_max: u32,
-    /// A replica of at least this size is large. Default 16MiB.
+    /// A replica of at least this size is large.
+    #[setting(default = "16MiB", advanced)]
     pub large_replica_bytes: ByteSize,
-    /// Large replicas that this node receives at once. Default 4.
+    /// Maximum large replicas that this node receives at once.
+    #[setting(default = 4, advanced)]
     pub large_copies_max: u32,
-}
-
-impl Default for BalancerConfig {
-    fn default() -> Self {
-        Self {
-            enabled: true,
-            node_down_after: Duration::from_secs(15 * 60),
-            disk_percent: 80,
-            interval: Duration::from_secs(60),
-            moves_max: 64,
-            pause_after_cancel: Duration::from_secs(10 * 60),
-        }
-    }
-}
-
-impl Default for MovesConfig {
-    fn default() -> Self {
-        Self { shards_max: 256, steps_max: 16, large_replica_bytes: ByteSize(16 << 20), large_copies_max: 4 }
-    }
 }

@@ -3,35 +3,28 @@
 use super::InvalidConfig;
 use flotilla_machine::producers::IDLE_MS;
 use flotilla_machine::transactions::IDS_MAX;
+use flotilla_macros::Settings;
 use flotilla_types::duration;
-use flotilla_types::limits::{
-    TRANSACTION_TIMEOUT_CEILING_MS, TRANSACTION_TIMEOUT_DEFAULT_MS, TRANSACTION_TIMEOUT_MAX_MS,
-};
+use flotilla_types::limits::{TRANSACTION_TIMEOUT_CEILING_MS, TRANSACTION_TIMEOUT_DEFAULT_MS};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The `[broker.transactions]` table. Use the same values on all nodes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct TransactionsConfig {
-    /// The longest transaction timeout that a producer may request. Default 15m, as in Kafka.
+    /// The longest transaction timeout that a producer may request, from 1m to 1d. More than 15m requires feature level
+    /// 15.
+    #[setting(default = "15m")]
     #[serde(with = "flotilla_types::duration")]
     pub timeout_max: Duration,
-    /// A transactional id that has been idle for this long is deleted. Default 7d.
+    /// A transactional id that has been idle for this long is deleted. At least 5m.
+    #[setting(default = "7d")]
     #[serde(with = "flotilla_types::duration")]
     pub id_expiry: Duration,
-    /// Transactional ids per coordinator. At the limit, the longest idle ones are evicted. Default 50000, the maximum.
+    /// Transactional ids per coordinator, from 10 to 50000. At the limit, the longest idle ones are evicted.
+    #[setting(default = 50000)]
     pub ids_max: u32,
-}
-
-impl Default for TransactionsConfig {
-    fn default() -> Self {
-        Self {
-            timeout_max: Duration::from_millis(TRANSACTION_TIMEOUT_MAX_MS.into()),
-            id_expiry: Duration::from_secs(7 * 24 * 3600),
-            ids_max: IDS_MAX as u32,
-        }
-    }
 }
 
 impl TransactionsConfig {
