@@ -95,7 +95,10 @@ pub enum Denied {
     #[error("the token, certificate or password of the request is no longer valid; authenticate again")]
     CredentialEnded,
     /// This node has just started, or serves no data.
-    #[error("the cluster's tokens and ACLs are not available on this node at the moment")]
+    #[error(
+        "the cluster's tokens and ACLs are not available on this node at the moment; retry, or use a bootstrap token if \
+         the cluster has no majority"
+    )]
     NotReady,
     /// No rule allows it.
     #[error("{principal} may not {} {resource}{}", .permission.operation(), .obstacle.clause(*.permission))]

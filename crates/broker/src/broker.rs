@@ -12,8 +12,8 @@ mod subscription;
 
 pub use api::{
     AnyGroup, CoordinatorKey, DeletedQueue, Fetched, GroupList, GroupType, KafkaMetadata, ListQueues,
-    ListedGroup, LocalReplicas, PasswordLogin, Quorum, QuorumReplica, ScramChallenge, ShareGroup, TopicEdit,
-    TopicUsage,
+    ListedGroup, LocalReplicas, NamedQueue, PasswordLogin, Quorum, QuorumReplica, ScramChallenge, ShareGroup,
+    TopicEdit, TopicUsage,
 };
 
 use crate::access::quotas::Quotas;
@@ -77,7 +77,6 @@ pub struct Parts {
     pub forward: Arc<dyn Forward>,
     /// Time.
     pub clock: Arc<dyn Clock>,
-    /// Chance.
     pub random: Arc<dyn Random>,
     /// The recent spans of this node. The sink of the tracer adds them.
     pub spans: Arc<Ring>,

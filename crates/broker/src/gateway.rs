@@ -2,6 +2,7 @@
 //!
 //! `produce`, `fetch` and `receive` forward the requests of the client libraries to the leaders. On top of them, `send`,
 //! `read` and `subscribe` do the work of a library: batching, retries, decompression and the tracking of acknowledgements.
+//! `redrive` does that of a worker.
 //!
 //! The node that receives a request authorizes it and charges the quota. The leader validates it like any other.
 
@@ -12,6 +13,7 @@ mod packed;
 pub(crate) mod produce;
 mod read;
 pub(crate) mod receive;
+pub(crate) mod redrive;
 mod send;
 pub(crate) mod subscribe;
 mod varint;
@@ -20,6 +22,7 @@ pub use feed::{ReadLimits, Skipped};
 pub use produce::{Forwarded, Rejected};
 pub use read::{Read, ReadPage};
 pub use receive::WorkerStream;
+pub use redrive::{Redrive, RedriveState, StartRedrive};
 pub use subscribe::{Acks, Subscribe, Subscribed, Update, with_keepalives};
 
 use crate::admin::Error;
@@ -46,6 +49,7 @@ pub(crate) const HANDLERS: &[Handler<Gateway>] = &[
     Handler::of::<receive::PollStream>(),
     Handler::of::<receive::InterruptStream>(),
     Handler::of::<receive::CloseStream>(),
+    Handler::of::<redrive::GetRedrives>(),
 ];
 
 /// A request ends this long before the caller's deadline, so that the caller receives its result.
@@ -63,6 +67,8 @@ pub(crate) struct Gateway {
     forwarded_bytes: Arc<Semaphore>,
     identities: send::Identities,
     streams: Arc<receive::Streams>,
+    /// Those that this node has started, oldest first.
+    redrives: parking_lot::Mutex<Vec<Redrive>>,
     /// When a subscription last noticed that readers lack memory.
     pub starved_at: parking_lot::Mutex<Option<flotilla_types::Monotonic>>,
 }
@@ -77,8 +83,8 @@ impl Gateway {
     pub fn new(writer: Arc<Writer>, reader: Arc<Reader>, queues: Arc<QueueManager>) -> Self {
         let core = Arc::clone(&writer.core);
         let forwarded_bytes = Arc::new(Semaphore::new(produce::forwarding_budget(&core.config)));
-        let (identities, streams, starved_at) = Default::default();
-        Self { core, writer, reader, queues, forwarded_bytes, identities, streams, starved_at }
+        let (identities, streams, redrives, starved_at) = Default::default();
+        Self { core, writer, reader, queues, forwarded_bytes, identities, streams, redrives, starved_at }
     }
 
     /// Catches up with the controller before it reports an unknown topic, which another node may have just created.

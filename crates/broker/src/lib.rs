@@ -60,8 +60,8 @@ pub use access::Denied;
 pub use admin::partitions;
 pub use broker::{
     AnyGroup, Broker, CoordinatorKey, DeletedQueue, Fetched, GroupList, GroupType, KafkaMetadata, ListQueues,
-    ListedGroup, LocalReplicas, Parts, PasswordLogin, Quorum, QuorumReplica, ScramChallenge, ShareGroup,
-    TopicEdit, TopicUsage,
+    ListedGroup, LocalReplicas, NamedQueue, Parts, PasswordLogin, Quorum, QuorumReplica, ScramChallenge,
+    ShareGroup, TopicEdit, TopicUsage,
 };
 pub use config::Config;
 pub use context::{

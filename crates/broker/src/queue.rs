@@ -40,14 +40,14 @@ pub use admin::jobs::{
 pub use admin::list::{ListedQueue, QueuePage};
 pub use admin::stats::{OpenTransaction, PartitionStats, QueueSummary};
 pub use admin::warnings::Warning;
-pub use dead_letters::format::DeadLetter;
+pub use dead_letters::format::{DeadLetter, Origin};
 pub use dead_letters::list::{LetterPage, ListLetters};
 pub use dead_letters::replay::{LetterRun, LetterSelection, Progress, ReplayTo};
 pub use delivery::receive::{Event, Receiver, Room};
 pub use delivery::settle::{SETTLEMENTS_MAX, check_settlement_count};
 pub use depth::Depth;
 pub use depth::states::JobCounts;
-pub use flotilla_machine::queue::{Backoff, Cause, Policy, Setting, Settings};
+pub use flotilla_machine::queue::{Backoff, Cause, LEASE_EXPIRED, Policy, Setting, Settings};
 pub use partition::outcomes::SideStats;
 pub use partition::results::{FailedAttempt, STEP, STEPS, StepResults};
 pub use types::error::Error;

@@ -2,7 +2,7 @@
 //!
 //! Other crates enable this module with the feature `testing` in their dev-dependencies.
 
-#![allow(missing_docs, clippy::unwrap_used, reason = "only tests use this module")]
+#![allow(clippy::unwrap_used, reason = "only tests use this module")]
 
 mod archive;
 mod cluster;

@@ -16,8 +16,6 @@ use std::time::Duration;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-/// The default of the memory that a node may use for the frames of Kafka requests.
-pub const BUFFER_BYTES: usize = 512 << 20;
 /// Frames up to this size bypass the budget, so that producers cannot block metadata requests and fetches.
 pub(crate) const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// The default of Kafka's `socket.request.max.bytes`.

@@ -44,7 +44,6 @@ mod transactions;
 
 pub use authenticator::Authenticator;
 pub use connection_error::ConnectionError;
-pub use frame::BUFFER_BYTES;
 pub use guard::{Field, Kind};
 pub use metrics::Metrics;
 pub use request::{RequestLayout, request_layouts, validate_request};

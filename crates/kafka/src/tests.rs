@@ -62,7 +62,7 @@ async fn service(broker: &Arc<Broker>) -> Service {
         auto_create_topics: false,
         follower_reads: true,
         idle_timeout: Duration::from_secs(120),
-        buffer_bytes: crate::BUFFER_BYTES / 2,
+        buffer_bytes: 256 << 20,
         data_dir: "/data".to_owned(),
     };
     Service::new(Arc::clone(broker), options, Arc::new(TestClock::new()), Tracer::off(), Metrics::default())

@@ -1,7 +1,7 @@
-//! The web port, which serves the web [`console`], the HTTP [`api`] and Confluent's Schema Registry REST API.
+//! The web port, which serves the web [`console`], the HTTP [`api`], Amazon's [`sqs`] protocol and Confluent's Schema Registry REST API.
 //!
 //! A REST request passes through [`protocol`] (HTTP/1.1 and timeouts), [`browser`] (host and origin checks), [`authentication`]
-//! and [`api`] or [`registry`]. The broker authorizes and audits it, as it does for gRPC.
+//! and [`api`], [`sqs`] or [`registry`]. The broker authorizes and audits it, as it does for gRPC.
 
 pub(crate) mod api;
 mod authentication;
@@ -12,9 +12,11 @@ mod console;
 mod error;
 mod observation;
 mod protocol;
+mod records;
 mod registry;
 mod route;
 mod service;
+pub(crate) mod sqs;
 
 pub(crate) use budget::Budget;
 pub(crate) use protocol::Http1;
@@ -25,5 +27,6 @@ pub(crate) use service::Service;
 pub fn web_routes() -> Vec<String> {
     let rest = api::ROUTES.iter().map(|route| route.0).chain(ROUTES.iter().map(|route| route.0));
     let pages = flotilla_console::routes().map(|route| format!("{} {}", route.method(), route.path));
-    rest.map(str::to_owned).chain(pages).collect()
+    // All actions of SQS have one route.
+    rest.chain(["POST /"]).map(str::to_owned).chain(pages).collect()
 }

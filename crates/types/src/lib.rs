@@ -19,6 +19,8 @@
 //! - Length fields from outside are never trusted (`record::tests`).
 //! - The tree of a trace has every span once, even if parents are missing or form a cycle (`trace::tree::tests`).
 
+#![warn(missing_docs)]
+
 pub mod access;
 pub mod api;
 pub mod batch;
@@ -58,6 +60,7 @@ pub mod selector;
 pub mod share;
 pub mod shell;
 pub mod skipped;
+pub mod sqs;
 pub mod stored;
 pub mod text;
 pub mod time;

@@ -4,6 +4,7 @@
 //! Clients replace a group's policy as a whole, so its fields are frozen. Each setting is changed by itself, and a client
 //! that does not know it cannot clear it.
 
+use crate::sqs::SqsAttributes;
 use crate::{FeatureLevel, Rate, Selector, Share, TimestampMs};
 use serde::{Deserialize, Serialize};
 
@@ -41,8 +42,12 @@ macro_rules! with_queue_settings {
             13, ImmediateReleases, immediate_releases: u32, V0_4, "3", "a number from 0";
             /// The number of a job's releases that use no attempt.
             14, MaxReleases, max_releases: u32, V0_4, "20", "a number from 0";
-            /// The number of crashes or expired leases after which a job is delivered alone.
-            15, IsolateAfter, isolate_after: u32, V0_4, "3", "a number from 1";
+            /// The number of crashes or expired leases after which a job is delivered alone. With 0, none ever is.
+            15, IsolateAfter, isolate_after: u32, V0_4, "3", "a number from 0";
+            /// Whether a dead letter in the topic of the group's name is handled once the group has settled it.
+            16, OwnsDeadLetters, owns_dead_letters: bool, V0_4, "false", "true or false";
+            /// The queue attributes that apply only to SQS requests.
+            17, Sqs, sqs: SqsAttributes, V0_4, "none", "SQS attributes such as DelaySeconds=5";
         }
     };
 }
@@ -207,7 +212,7 @@ mod tests {
     #[test]
     fn every_setting_has_a_text_form() {
         let released = ["key == \"a\"", "50/s", "5%", "header:p", "key", "3", "false", "false", "true"];
-        let samples = [&released[..], &["true", "true", "0", "5", "1"]].concat();
+        let samples = [&released[..], &["true", "true", "0", "5", "1", "true", "DelaySeconds=5"]].concat();
         assert_eq!(Setting::all().count(), samples.len());
         for (SettingInfo { name, expected, .. }, text) in Setting::all().zip(samples) {
             let settings = Settings::default().with(&[Setting::parse(name, Some(text)).unwrap()]);

@@ -21,6 +21,7 @@ mod kafka_share_groups;
 mod kafka_topics;
 mod kafka_transactions;
 mod monitor;
+mod named_queues;
 mod node;
 mod owners;
 mod passwords;
@@ -43,6 +44,7 @@ pub use kafka::{CoordinatorKey, KafkaMetadata};
 pub use kafka_cluster::{LocalReplicas, Quorum, QuorumReplica};
 pub use kafka_share_groups::ShareGroup;
 pub use kafka_topics::TopicEdit;
+pub use named_queues::NamedQueue;
 pub use passwords::{PasswordLogin, ScramChallenge};
 pub(super) use record_warnings::KnownGroups;
 pub use records::Fetched;
@@ -69,6 +71,7 @@ pub(super) const OPERATIONS: &[&[super::gate::probe::Declaration]] = &[
     kafka_topics::OPERATIONS,
     kafka_transactions::OPERATIONS,
     monitor::OPERATIONS,
+    named_queues::OPERATIONS,
     owners::OPERATIONS,
     passwords::OPERATIONS,
     queues::OPERATIONS,

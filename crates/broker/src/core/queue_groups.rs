@@ -2,7 +2,7 @@
 
 use super::Core;
 use flotilla_machine::controller::GroupRecord;
-use flotilla_types::{FeatureLevel, GroupId};
+use flotilla_types::{FeatureLevel, GroupId, TopicName};
 use std::time::Duration;
 
 /// The controller's setting that exists until all groups from before feature level 16 have a record.
@@ -23,6 +23,13 @@ impl Core {
             .ok()
             .flatten()
             .unwrap_or_default()
+    }
+
+    /// Whether the topic has a queue of its name with the setting `owns_dead_letters`.
+    pub(crate) fn owns_dead_letters(&self, topic: &TopicName) -> bool {
+        let settings =
+            GroupId::new(topic.as_str()).map(|group| self.queue_record(&group).definition.settings);
+        settings.is_ok_and(|settings| settings.owns_dead_letters == Some(true))
     }
 
     /// Returns whether the local records now include every acknowledged change.

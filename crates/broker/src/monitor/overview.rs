@@ -4,7 +4,8 @@
 use super::{MissingNodes, Monitor, NODE_TIMEOUT};
 use crate::forward::{Wire, declare_request};
 use crate::groups::status::GroupStatus;
-use crate::queue::{JobCounts, LETTERS_GROUP, STEP, StepResults, dead_letter_topic, step_of};
+use crate::queue::dead_letters::owner::letter_count;
+use crate::queue::{JobCounts, STEP, StepResults, dead_letter_topic, step_of};
 use crate::routes::{Routes, TopicRoute};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, TimestampMs, TopicId, TopicName};
@@ -32,9 +33,7 @@ pub struct QueueOverviews {
 /// A queue group in the topics that the caller may describe.
 #[derive(Clone, Debug, PartialEq)]
 pub struct QueueOverview {
-    /// Its name.
     pub group: GroupId,
-    /// Its topics.
     pub topics: Vec<TopicName>,
     /// Its activity, workers and latest results.
     pub status: GroupStatus,
@@ -178,10 +177,8 @@ impl Monitor {
         for name in request.letter_topics {
             let first = routes.topics.get(&name).and_then(|topic| self.led(topic.partitions.first()?.shard));
             let Some(shard) = first else { continue };
-            let end = shard.progress().last_stable;
-            let open = crate::core::of_queues(&shard, |queue| Some(queue.open(end)));
-            let letters = open.into_iter().find(|(group, _)| group.as_str() == LETTERS_GROUP);
-            report.letters.insert(name, letters.map_or(0, |(_, count)| count));
+            let count = letter_count(&shard, &name, shard.progress().last_stable);
+            report.letters.insert(name, count.unwrap_or(0));
         }
         report
     }

@@ -7,6 +7,7 @@ use crate::admin;
 use crate::context::Context;
 use crate::core::of_queues;
 use crate::forward::{Wire, declare_request};
+use crate::queue::dead_letters::owner::letter_count;
 use crate::queue::{LETTERS_GROUP, QueueGroup, dead_letter_topic};
 use crate::routes::TopicRoute;
 use flotilla_types::{GroupId, TopicName, dead_letter, limits};
@@ -117,7 +118,9 @@ impl Monitor {
             }
         }
         let Some(topic) = routes.topics.get(name) else { return Ok(None) };
-        if report.letters.contains_key(name) || topic.labels.contains_key(dead_letter::LABEL) {
+        // A queue that owns dead letters is reported whether or not it has any.
+        let is_queue = self.owns_dead_letters(name);
+        if (report.letters.contains_key(name) && !is_queue) || topic.labels.contains_key(dead_letter::LABEL) {
             return Ok(Some("it is a dead-letter topic; use another topic".to_owned()));
         }
         let leaders_responded = topic
@@ -148,19 +151,18 @@ impl Monitor {
 
     fn queue_report(&self, only: Option<&GroupId>) -> QueueReport {
         let (routes, mut report) = (self.routes(), QueueReport::default());
-        for (topic, _, route) in routes.partitions() {
+        for (topic, partition, route) in routes.partitions() {
             let Some(shard) = self.led(route.shard) else { continue };
             if report.sources.len() >= SOURCES_MAX {
                 break;
             }
             report.partitions += 1;
-            let end = shard.progress().last_stable;
-            for (group, (policy, open)) in
-                of_queues(&shard, |queue| Some((queue.policy().clone(), queue.open(end))))
-            {
-                if group.as_str() == LETTERS_GROUP {
-                    report.letters.insert(topic.name.clone(), open);
-                } else if only.is_none_or(|only| *only == group) {
+            let count = letter_count(&shard, &topic.name, shard.progress().last_stable);
+            report
+                .letters
+                .extend(count.filter(|_| partition.get() == 0).map(|count| (topic.name.clone(), count)));
+            for (group, policy) in of_queues(&shard, |queue| Some(queue.policy().clone())) {
+                if group.as_str() != LETTERS_GROUP && only.is_none_or(|only| *only == group) {
                     let stored_in = dead_letter_topic(&policy, &topic.name, &group);
                     report.sources.insert((group, topic.name.clone(), stored_in));
                 }

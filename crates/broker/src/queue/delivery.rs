@@ -323,7 +323,12 @@ impl QueuePartition {
                 let correlation_id = correlation_of(&record);
                 sampled.push(Sampled { parent, correlation_id, offset, attempt, base_offset, append_time });
             }
+            let first_delivery = match failures {
+                0 => None,
+                _ => self.read_state(|state| state.record(offset)?.first_delivery)?,
+            };
             deliveries.push(Delivery {
+                first_delivery,
                 topic: self.place.topic.clone(),
                 partition: self.place.partition,
                 offset,

@@ -30,6 +30,7 @@ mod passed;
 mod pulls;
 mod rates;
 mod recovery;
+mod redrives;
 mod registry;
 mod releases;
 mod repeats;

@@ -127,9 +127,6 @@ pub(crate) fn check(policy: &QueuePolicy, setting: impl Fn(&str) -> Option<Strin
             .map_err(|why| format!("max_in_flight_per_tenant is {limit}, {why}"))?;
         setting("fair_by").ok_or("max_in_flight_per_tenant requires tenants; set fair_by")?;
     }
-    if setting("isolate_after").is_some_and(|count| count == "0") {
-        return Err("isolate_after is 0, expected a number from 1".to_owned());
-    }
     Ok(())
 }
 

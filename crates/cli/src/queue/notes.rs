@@ -28,6 +28,10 @@ pub(super) fn retry_window(policy: &QueuePolicy) -> Option<String> {
 }
 
 pub(super) fn attempts(policy: &QueuePolicy, settings: &QueueSettings) -> Option<String> {
+    if settings.get("unlimited_attempts").as_deref() == Some("true") {
+        let remedy = "for --max-attempts to apply, add --unset unlimited-attempts";
+        return Some(format!("a job that keeps failing is retried without a limit; {remedy}"));
+    }
     let backoff = if policy.max_deliveries? > 1 {
         format!(" and about {} of backoff", retry_window(policy)?)
     } else {

@@ -1,7 +1,7 @@
 //! A queue group's policy and settings.
 
 use crate::ui::{self, Tone};
-use flotilla_broker::queue::{Backoff, Policy, QueueGroup, QueueSummary};
+use flotilla_broker::queue::{Backoff, QueueGroup, QueueSummary};
 use flotilla_types::queue_settings::Setting;
 use flotilla_types::{duration, shell};
 use maud::{Markup, html};
@@ -13,7 +13,7 @@ pub(super) fn panels(group: &QueueGroup, known: &[&QueueSummary]) -> Markup {
         ui::command(&shell::command("queue describe", &[], &[("--group", Some(group.group.as_str()))]));
     ui::columns(html! {
         (ui::panel("Delivery", delivery(group, known.iter().any(|summary| summary.is_throttled))).footer(&command))
-        (ui::panel("Retries", retries(&group.policy)).footer(&command))
+        (ui::panel("Retries", retries(group)).footer(&command))
     })
 }
 
@@ -42,7 +42,9 @@ pub(super) fn label(name: &str) -> String {
     label
 }
 
-fn retries(policy: &Policy) -> Markup {
+fn retries(group: &QueueGroup) -> Markup {
+    let QueueGroup { policy, settings, .. } = group;
+    let is_unlimited = settings.unlimited_attempts == Some(true);
     let time = |ms| duration::format(Duration::from_millis(ms));
     let Backoff { initial_ms, max_ms, multiplier, jitter } = policy.backoff;
     let backoff =
@@ -50,7 +52,7 @@ fn retries(policy: &Policy) -> Markup {
     let topic = policy.dead_letter_topic.as_ref().map_or("One per source topic", |topic| topic.as_str());
     ui::properties(html! {
         (ui::property("Lease", time(policy.lease_ms)))
-        (ui::property("Max attempts", policy.max_deliveries))
+        (ui::property("Max attempts", if is_unlimited { "Unlimited".to_owned() } else { policy.max_deliveries.to_string() }))
         (ui::property("Backoff", backoff))
         (ui::property("Dead-letter topic", topic))
         (ui::property("Dead letters contain", if policy.copy_value { "A copy of the record" } else { "A reference to the record" }))

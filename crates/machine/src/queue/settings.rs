@@ -1,6 +1,7 @@
 //! The stored form of a queue group's settings: a list of tagged values, so a new setting changes no bytes until it is set.
 
 use crate::encoding::{Bad, Field, Reader};
+use flotilla_types::sqs::SqsAttributes;
 use flotilla_types::{FeatureLevel, Rate, Selector, Share};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -93,5 +94,15 @@ impl Field for Selector {
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
         String::take(reader)?.parse().map_err(|_| Bad("an invalid selector"))
+    }
+}
+
+impl Field for SqsAttributes {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.to_string().put(out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        String::take(reader)?.parse().map_err(|_| Bad("invalid SQS attributes"))
     }
 }

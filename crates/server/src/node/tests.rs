@@ -39,6 +39,7 @@ mod requests;
 mod restart;
 mod schemas;
 mod sizes;
+mod sqs;
 mod tls;
 mod transactions;
 mod web;

@@ -14,7 +14,7 @@ pub(super) struct Observation<'a> {
     pub trace: Option<Arc<Traced>>,
     /// Whether the request waits on purpose, and so is never slow.
     pub is_long_poll: bool,
-    /// The method and the path template, if a route matched.
+    /// The method and the path template, or the action of SQS, if one matched.
     route: Option<&'static str>,
     started: Monotonic,
     tracer: &'a Tracer,
@@ -60,8 +60,9 @@ impl<'a> Observation<'a> {
 
     /// The errors of JSON parsers and schema encoders quote their input, which can be the value of a record.
     fn redact(&self, failure: &Failure) -> Option<Failure> {
-        (failure.reason == Reason::InvalidArgument && self.name().starts_with("POST "))
-            .then(|| Failure::new(failure.reason, "invalid request; its response has the details"))
+        (failure.reason == Reason::InvalidArgument
+            && ["POST ", "AmazonSQS."].iter().any(|start| self.name().starts_with(start)))
+        .then(|| Failure::new(failure.reason, "invalid request; its response has the details"))
     }
 
     fn record_span(

@@ -1,10 +1,11 @@
 //! Handles one request of the web port.
 
+use super::authentication::Scheme;
 use super::budget::{Budget, Reservation};
 use super::error::{Code, Error};
 use super::observation::Observation;
 use super::route::Route;
-use super::{api, authentication, body, browser, console, registry};
+use super::{api, authentication, body, browser, console, registry, sqs};
 use crate::auth::{Authenticator, Caller};
 use crate::config::Limits;
 use crate::listener::Client;
@@ -41,7 +42,7 @@ pub(crate) struct Service {
     pub authenticator: Option<Authenticator>,
     /// `None` if `listen.console` is false.
     pub console: Option<Console>,
-    /// Whether the HTTP API is served.
+    /// Whether the HTTP API and SQS are served.
     pub serves_api: bool,
     pub identity: NodePort,
     /// The accepted names in the `Host` header.
@@ -63,6 +64,14 @@ impl Service {
         let (head, mut body) = request.into_parts();
         if head.uri.path() == PROBE_PATH {
             return self.refuse(&Error::new(Code::NotFound, "this is the web port of a Flotilla node"));
+        }
+        if sqs::matches(&head) || sqs::is_query(&head) {
+            let response = match sqs::matches(&head) {
+                true => self.respond_sqs(&head, &mut body, client, is_tls).await,
+                false => sqs::xml_refusal(),
+            };
+            body::discard(&mut body).await;
+            return browser::protect(response);
         }
         if let Some(console) = &self.console
             && console::matches(&head)
@@ -93,6 +102,35 @@ impl Service {
             result
                 .unwrap_or_else(|error| if is_api { api::to_response(&error) } else { error.to_response() }),
         )
+    }
+
+    async fn respond_sqs(
+        &self,
+        head: &Parts,
+        body: &mut Incoming,
+        client: &Client,
+        is_tls: bool,
+    ) -> Response {
+        let found = sqs::find(head, self.serves_api);
+        let (name, action) = found.as_ref().ok().copied().unzip();
+        let mut observation = Observation::start(&self.tracer, &*self.clock, name, &head.headers);
+        observation.is_long_poll = action == Some(sqs::Action::ReceiveMessage);
+        let handle = async {
+            let caller = self.authenticate(head, Scheme::Aws, client, &observation).await?;
+            let (_, action) = found?;
+            let (body, _reservation) = self.read_body(body, sqs::BODY).await?;
+            let context = self.call_context(head, caller, client, &observation);
+            let request = sqs::Request { broker: &self.broker, context: &context, head, is_tls };
+            self.until_deadline(head, &context, Box::pin(sqs::handle(&request, action, body))).await?
+        };
+        let result: Result<_, sqs::Error> = handle.await;
+        let error = result.as_ref().err();
+        let status = error.map_or(StatusCode::OK, sqs::Error::status);
+        // SDKs report it, and applications log it. A connection has one request at a time.
+        let request = format!("{} {} {:?}", self.identity, client.address, self.clock.monotonic());
+        let request_id = uuid::Uuid::from_u128(xxhash_rust::xxh3::xxh3_128(request.as_bytes()));
+        observation.finish(&self.metrics, client, status, error.map(|error| &*error.failure));
+        sqs::respond(result, request_id)
     }
 
     /// An error response that also identifies the port, for a client that may have the wrong address.
@@ -131,25 +169,11 @@ impl Service {
         route: Result<Target, Error>,
         observation: &Observation<'_>,
     ) -> Result<Response, Error> {
-        browser::check(head, &self.hosts)?;
-        let caller = match &self.authenticator {
-            Some(authenticator) => {
-                authentication::authenticate(authenticator, &head.headers, client, observation.name()).await?
-            }
-            None => Principal::Anonymous.into(),
-        };
+        let caller = self.authenticate(head, Scheme::Standard, client, observation).await?;
         let route = route?;
         let is_api = matches!(route, Target::Api(_));
-        let mut reservation = Reservation::default();
-        let size = if is_api { api::BODY } else { REST_BODY };
-        let body = body::read(body, size, (&self.budget, &mut reservation), self.limits.deadline).await?;
-        let limit =
-            self.limits.deadline + if observation.is_long_poll { api::WAIT_MAX } else { Duration::ZERO };
-        let context = Context {
-            deadline: Some(self.clock.monotonic().plus(limit)),
-            propagated: Some(flotilla_otlp::propagation::extract(&head.headers).into()),
-            ..self.context(caller, client, Some(observation))
-        };
+        let (body, _reservation) = self.read_body(body, if is_api { api::BODY } else { REST_BODY }).await?;
+        let context = self.call_context(head, caller, client, observation);
         let work = async {
             let route = match route {
                 Target::Registry(route) => {
@@ -160,12 +184,65 @@ impl Service {
             let json = api::handle(&self.broker, &context, &route, head, body).await?;
             Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
         };
-        timeout(limit, traced(context.trace.clone(), Box::pin(work))).await.unwrap_or_else(|_| {
+        self.until_deadline(head, &context, Box::pin(work)).await.unwrap_or_else(|failure| {
+            let error = Error::from(failure);
+            Err(if is_api { error.recode(Code::Timeout, Code::DeadlineExceeded) } else { error })
+        })
+    }
+
+    async fn authenticate(
+        &self,
+        head: &Parts,
+        scheme: Scheme,
+        client: &Client,
+        observation: &Observation<'_>,
+    ) -> Result<Caller, Error> {
+        browser::check(head, &self.hosts)?;
+        let Some(authenticator) = &self.authenticator else { return Ok(Principal::Anonymous.into()) };
+        authentication::authenticate(authenticator, (&head.headers, scheme), client, observation.name()).await
+    }
+
+    /// The caller keeps the reservation while it handles the request.
+    async fn read_body(
+        &self,
+        body: &mut Incoming,
+        size: body::SizeLimit,
+    ) -> Result<(Vec<u8>, Reservation), Error> {
+        let mut reservation = Reservation::default();
+        let bytes = body::read(body, size, (&self.budget, &mut reservation), self.limits.deadline).await?;
+        Ok((bytes, reservation))
+    }
+
+    /// The context of a request of an application, whose deadline starts now.
+    fn call_context(
+        &self,
+        head: &Parts,
+        caller: Caller,
+        client: &Client,
+        observation: &Observation<'_>,
+    ) -> Context {
+        let limit =
+            self.limits.deadline + if observation.is_long_poll { api::WAIT_MAX } else { Duration::ZERO };
+        Context {
+            deadline: Some(self.clock.monotonic().plus(limit)),
+            propagated: Some(flotilla_otlp::propagation::extract(&head.headers).into()),
+            ..self.context(caller, client, Some(observation))
+        }
+    }
+
+    async fn until_deadline<T>(
+        &self,
+        head: &Parts,
+        context: &Context,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Failure> {
+        let limit =
+            context.deadline.map_or(self.limits.deadline, |deadline| deadline.since(self.clock.monotonic()));
+        timeout(limit, traced(context.trace.clone(), work)).await.map_err(|_| {
             let mut failure =
                 Failure::new(Reason::RequestTimedOut, "the request did not complete within limits.deadline");
             failure.outcome_unknown = !head.method.is_safe();
-            let error = Error::from(failure);
-            Err(if is_api { error.recode(Code::Timeout, Code::DeadlineExceeded) } else { error })
+            failure
         })
     }
 }

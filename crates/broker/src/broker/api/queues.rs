@@ -215,6 +215,7 @@ impl Broker {
         context: &Context,
         update: UpdateQueue,
     ) -> Result<QueueGroup, Error> {
+        self.queues.prepare_letter_queue(&update).await?;
         self.queues.update_queue_group(context, update).await
     }
 

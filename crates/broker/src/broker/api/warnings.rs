@@ -69,12 +69,12 @@ impl Broker {
             replicas: topic.replication_factor as usize,
         };
         let check = async {
-            let (groups, routes) = (self.queue_groups_for(context, &topic.name).await?, self.core.routes());
+            let groups = self.queue_groups_for(context, &topic.name).await?;
             let mut conflicts = Vec::new();
             for listed in groups {
                 conflicts.extend(listed.policy().map(|policy| {
                     warnings(
-                        &routes,
+                        &self.core,
                         Some(&changed),
                         &listed.group,
                         &policy,

@@ -249,12 +249,19 @@ impl Broker {
     }
 }
 
-/// The topics that other queue groups read or store their dead letters in, each with one of these groups.
+/// The topics that other queue groups read or store their dead letters in, each with one of these groups. The dead
+/// letters that a queue owns are its jobs, so they are deleted with it.
 fn other_queue_groups(state: &Controller, own: &GroupId) -> BTreeMap<TopicName, GroupId> {
     let mut users = BTreeMap::new();
+    let record = state.queue_groups().all().get(own);
+    let owns_letters =
+        record.is_some_and(|record| record.definition.settings.owns_dead_letters == Some(true));
     for (id, record) in state.queue_groups().all().iter().filter(|(id, _)| *id != own) {
         for (name, _) in record.topics.keys().filter_map(|topic| state.topic_by_id(*topic)) {
-            users.insert(dead_letter_topic(&record.definition.policy, name, id), id.clone());
+            let letters = dead_letter_topic(&record.definition.policy, name, id);
+            if !owns_letters || letters.as_str() != own.as_str() {
+                users.insert(letters, id.clone());
+            }
             users.insert(name.clone(), id.clone());
         }
     }

@@ -365,6 +365,7 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<archive::cut::HoldApplies>(archiver).await;
     table.one_node::<archive::cut::ReleaseApplies>(archiver).await;
     table.one_node::<archive::upload::UploadShards>(archiver).await;
+    table.one_node::<gateway::redrive::GetRedrives>(&*broker.gateway).await;
 
     assert!(table.wrong.is_empty(), "{:#?}", table.wrong);
     assert_covers_all_requests(&table.covered);

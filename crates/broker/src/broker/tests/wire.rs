@@ -665,6 +665,12 @@ impl Samples {
         let attempt = json!({"at": 4, "partition": 1, "offset": 2, "error": "no"});
         let request = GetQueueResults { group: of("q"), topics: of([7, 8]), readable: of([7]) };
         self.add("QueueResults", request, json!({"steps": [[9, step]], "errors": [[7, attempt, 2]]}));
+        let redrive = json!({
+            "id": 3, "source": 7, "destination": "t", "rate": null, "started": 4, "total": 2, "moved": 1,
+            "state": {"Failed": "no"},
+        });
+        let request = crate::gateway::redrive::GetRedrives { source: of(7), cancel: Some(3) };
+        self.add("Redrives", request, json!([redrive]));
     }
 
     fn traces(&mut self) {

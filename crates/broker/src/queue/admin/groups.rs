@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 /// A queue group as people see it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct QueueGroup {
-    /// Its name.
     pub group: GroupId,
     /// What it asks for. Its partitions have the same.
     pub policy: Policy,
@@ -86,8 +85,7 @@ impl QueueManager {
         };
         let Some(Definition { policy, settings, .. }) = definition else { return Ok(None) };
         let topics: BTreeSet<&TopicName> = partitions.iter().map(|partition| &partition.topic).collect();
-        let routes = self.routes();
-        let mut warnings = warnings(&routes, None, group, &policy, &settings, topics);
+        let mut warnings = warnings(&self.core, None, group, &policy, &settings, topics);
         warnings.extend(of_divergence(group, &partitions));
         warnings.retain(|of| self.may(context, Permission::Describe, &Resource::topic(of.topic.as_str())));
         Ok(Some(QueueGroup { group: group.clone(), policy, settings, partitions, warnings }))

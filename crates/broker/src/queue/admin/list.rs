@@ -23,7 +23,6 @@ use std::time::Duration;
 /// A queue group in a list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ListedQueue {
-    /// Its name.
     pub group: GroupId,
     /// The topics that it was used with.
     pub topics: BTreeSet<TopicName>,
@@ -100,7 +99,7 @@ declare_request! {
 
 impl QueueManager {
     pub async fn list_queue_groups(&self, context: &Context, list: ListGroups) -> Result<QueuePage, Error> {
-        let routes = self.serving_routes()?;
+        self.serving_routes()?;
         let filter: Filter = list.filter.parse()?;
         let (after, limit) = (list.after()?, list.size());
         self.require_id_levels(after.as_ref().map(GroupId::level))?;
@@ -126,7 +125,7 @@ impl QueueManager {
             if filter.takes_lag(group.lag) {
                 if let Some(policy) = group.policy() {
                     group.warnings =
-                        warnings(&routes, None, &group.group, &policy, &group.settings(), &group.topics);
+                        warnings(&self.core, None, &group.group, &policy, &group.settings(), &group.topics);
                     group.warnings.retain(|warning| {
                         self.may(context, Permission::Describe, &Resource::topic(warning.topic.as_str()))
                     });

@@ -4,9 +4,9 @@
 pub(crate) use crate::queue::dead_letters::inherit::Facts;
 
 use super::stats::PartitionStats;
+use crate::core::Core;
 use crate::queue::dead_letters::inherit::withheld;
 use crate::queue::types::names::topic_of;
-use crate::routes::Routes;
 use flotilla_machine::queue::{Policy, Settings};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{GroupId, TopicName, duration};
@@ -22,13 +22,14 @@ pub struct Warning {
 
 /// The contradictions of a group that reads these topics. `changed` replaces the stored topic of its name.
 pub(crate) fn warnings<'a>(
-    routes: &Routes,
+    core: &Core,
     changed: Option<&Facts>,
     group: &GroupId,
     policy: &Policy,
     settings: &Settings,
     topics: impl IntoIterator<Item = &'a TopicName>,
 ) -> Vec<Warning> {
+    let routes = &*core.routes();
     let facts = |name: &TopicName| {
         changed.filter(|topic| topic.name == *name).cloned().or_else(|| Facts::of(routes, name))
     };
@@ -48,7 +49,8 @@ pub(crate) fn warnings<'a>(
             ));
         }
         if let Some(letters) = letters {
-            warnings.extend(of_letters(&source, &letters).into_iter().map(|text| about(&letters.name, text)));
+            let found = of_letters(&source, &letters, core.owns_dead_letters(&name));
+            warnings.extend(found.into_iter().map(|text| about(&letters.name, text)));
         }
     }
     warnings.sort();
@@ -107,10 +109,10 @@ fn of_source(group: &GroupId, policy: &Policy, settings: &Settings, source: &Fac
 }
 
 /// How an existing dead-letter topic differs from one that the cluster creates.
-fn of_letters(source: &Facts, letters: &Facts) -> Vec<String> {
+fn of_letters(source: &Facts, letters: &Facts, is_owned: bool) -> Vec<String> {
     let name = &letters.name;
     let mut found = Vec::new();
-    if let Some(retention) = letters.resolved.retention {
+    if let Some(retention) = letters.resolved.retention.filter(|_| !is_owned) {
         found.push(format!(
             "dead-letter topic {name} has retention {}, but dead letters stay until they are replayed or purged, and \
              health reports older ones; set the retention to unlimited",

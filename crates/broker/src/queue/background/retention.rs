@@ -5,6 +5,7 @@
 use crate::core::{DropCause, ForcedTrim, SaveDeadLetters, of_queues};
 use crate::queue::QueueManager;
 use crate::queue::dead_letters::format;
+use crate::queue::dead_letters::owner::owning_queue;
 use crate::queue::partition::read_queue;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::letters_group;
@@ -103,6 +104,10 @@ impl QueueManager {
         let start = read_queue(shard, &group, Queue::start);
         let Some(from) = start.filter(|start| *start < end) else { return Ok(()) };
         let queue = self.queue_partition(shard.id(), &group, false).await?;
+        if owning_queue(shard, &queue.place.topic).is_some() {
+            // That queue decides which dead letters are kept.
+            return queue.settle_all(vec![Settlement::Finish { from, to: end }]).await;
+        }
         let mut to = from;
         for step in 0..SEARCH_STEPS {
             // Usually the first record is a dead letter.

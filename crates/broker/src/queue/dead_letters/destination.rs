@@ -4,6 +4,7 @@ use super::inherit::{Facts, Labeling, Rules, Withheld, inherit, withheld};
 use crate::admin::{CreateTopic, UpdateTopic};
 use crate::context::Context;
 use crate::forward::RequestError;
+use crate::queue::admin::groups::UpdateQueue;
 use crate::queue::manager::QueueManager;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::topic_of;
@@ -35,6 +36,25 @@ impl QueueManager {
                     let message = format!("dead letters of group {group} would have no copy, because {why}");
                     return Err(Error::remote(Failure::new(Reason::InvalidArgument, message)));
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a new dead-letter topic the rules of its sources at once, if it is a queue that owns its dead letters, and fails
+    /// if it could not store copies. Its workers would receive empty jobs, and remove the only reference to each record.
+    #[crate::boxed]
+    pub(crate) async fn prepare_letter_queue(&self, update: &UpdateQueue) -> Result<(), Error> {
+        let UpdateQueue { group, topics, policy, .. } = update;
+        let is_new = self.queue_record(group).definition.policy.dead_letter_topic != policy.dead_letter_topic;
+        if !is_new || !policy.dead_letter_topic.as_ref().is_some_and(|name| self.owns_dead_letters(name)) {
+            return Ok(());
+        }
+        self.freshen().await?;
+        for topic in topics.iter().filter(|topic| Some(*topic) != policy.dead_letter_topic.as_ref()) {
+            if let (_, Some(why)) = self.destination(topic, group, policy).await? {
+                let message = format!("dead letters of group {group} would have no copy, because {why}");
+                return Err(Error::remote(Failure::new(Reason::InvalidArgument, message)));
             }
         }
         Ok(())

@@ -45,12 +45,10 @@ pub struct DeadLetter {
     pub topic: TopicName,
     /// The topic's id, which distinguishes it from a recreated topic of the same name.
     pub topic_id: TopicId,
-    /// Its partition.
     pub partition: PartitionId,
     /// The number of partitions among which its key selected that one, if the group orders by key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<u32>,
-    /// Its offset.
     pub offset: Offset,
     /// The group that dead-lettered it.
     pub group: GroupId,
@@ -89,6 +87,39 @@ pub struct DeadLetter {
     pub stored_in: (TopicName, PartitionId),
     /// The dead letter's offset in that partition.
     pub stored_offset: Offset,
+}
+
+/// What the headers of a delivered dead letter say about the record that has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// As in [`DeadLetter`].
+    pub topic: TopicName,
+    /// Its topic's ID, its partition and its offset.
+    pub position: (TopicId, PartitionId, Offset),
+    /// As in [`DeadLetter`].
+    pub attempts: u32,
+    /// As in [`DeadLetter`].
+    pub is_copy: bool,
+}
+
+impl Origin {
+    /// The start of the names of all headers that dead-lettering adds.
+    pub const HEADER_PREFIX: &str = PREFIX;
+
+    /// Returns `None` if the serialized record is not a dead letter.
+    pub fn of(record: &[u8]) -> Option<Self> {
+        let find = |name| std::str::from_utf8(record::find_header(record, name).ok()??).ok();
+        Some(Self {
+            topic: TopicName::new(find(header::TOPIC)?).ok()?,
+            position: (
+                TopicId::from_wire(find(header::TOPIC_ID)?)?,
+                PartitionId(find(header::PARTITION)?.parse().ok()?),
+                Offset(find(header::OFFSET)?.parse().ok()?),
+            ),
+            attempts: find(header::ATTEMPTS).and_then(|attempts| attempts.parse().ok()).unwrap_or(0),
+            is_copy: find(header::COPY) == Some("true"),
+        })
+    }
 }
 
 /// The origin of a dead-lettered record.
@@ -205,21 +236,22 @@ pub(crate) fn read(
         std::str::from_utf8(found.1).ok()
     };
     let number = |name: &str| find(name)?.parse::<i64>().ok();
+    let Origin { topic, position, attempts, is_copy } = Origin::of(&original.record)?;
     Some(DeadLetter {
-        topic: TopicName::new(find(header::TOPIC)?).ok()?,
-        topic_id: TopicId::from_wire(find(header::TOPIC_ID)?)?,
-        partition: PartitionId(find(header::PARTITION)?.parse().ok()?),
+        topic,
+        topic_id: position.0,
+        partition: position.1,
         partitions: find(header::PARTITIONS).and_then(|count| count.parse().ok()),
-        offset: Offset(find(header::OFFSET)?.parse().ok()?),
+        offset: position.2,
         group: GroupId::new(find(header::GROUP)?).ok()?,
         cause: find(header::CAUSE).unwrap_or_default().to_owned(),
         reason: find(header::REASON).unwrap_or_default().to_owned(),
         stack: find(header::STACK).unwrap_or_default().to_owned(),
-        attempts: find(header::ATTEMPTS).and_then(|attempts| attempts.parse().ok()).unwrap_or(0),
+        attempts,
         first_delivery: number(header::FIRST_DELIVERY),
         at: number(header::AT).unwrap_or(original.timestamp),
         trace_id: find(header::TRACE_ID).unwrap_or_default().to_owned(),
-        is_copy: find(header::COPY) == Some("true"),
+        is_copy,
         record: bare(&original.record)?.into(),
         timestamp: original.timestamp,
         deliver_at: number(header::DELIVER_AT),

@@ -1,26 +1,29 @@
 //! Lists a group's dead letters, with filters and pagination.
 //!
-//! A dead-letter topic is an ordinary topic. An internal queue group on it records which dead letters have been
+//! A dead-letter topic is an ordinary topic. A queue group on it (see `owner`) records which dead letters have been
 //! replayed or purged, so the listing consists of that group's unsettled records.
 
 use super::format::{self, DeadLetter};
+use super::owner::{letter_count, owning_queue};
 use crate::context::Context;
 use crate::fetch::Isolation;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::memory::{IfFull, Stage};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::PartitionLeader;
-use crate::queue::partition::read_queue;
+use crate::queue::partition::{TopicPartition, read_queue};
 use crate::queue::types::error::Error;
 use crate::queue::types::names::{PARTITION, check_group, letters_group, topic_of};
 use crate::routes::{RouteError, TopicRoute};
-use flotilla_machine::queue::{Cause, Policy};
+use flotilla_machine::queue::{Cause, Policy, Queue};
+use flotilla_raft::Shard;
 use flotilla_types::{
     GroupId, Offset, PartitionId, Permission, Resource, ShardId, TimestampMs, TopicName, limits,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The default and the maximum number of dead letters per page.
@@ -212,18 +215,38 @@ impl QueueManager {
 
     /// Lists the dead letters in a partition that this node leads.
     pub(crate) async fn letters_here(&self, id: ShardId, list: &ListLetters) -> Result<LetterPage, Error> {
-        let filter: Filter = list.filter.parse()?;
         let (place, shard) = self.confirmed_place(id).await?;
-        let (letters_group, now) = (letters_group()?, self.clock.wall());
+        let Some(owner) = owning_queue(&shard, &place.topic) else {
+            return self.scan_letters((&place, &shard), (&letters_group()?, false), list).await;
+        };
+        let mut page = self.scan_letters((&place, &shard), (&owner, true), list).await?;
+        let queue = self.queue_partition(id, &owner, false).await?;
+        let offsets = page.letters.iter().map(|letter| letter.stored_offset).collect();
+        let unsettled = queue.unsettled_among(offsets).await?;
+        page.letters.retain(|letter| unsettled.contains(&letter.stored_offset));
+        Ok(page)
+    }
+
+    /// If the group `parks` jobs, which look like settled ones in its memory, the page can include handled letters.
+    #[crate::boxed]
+    async fn scan_letters(
+        &self,
+        (place, shard): (&TopicPartition, &Arc<Shard>),
+        (group, parks): (&GroupId, bool),
+        list: &ListLetters,
+    ) -> Result<LetterPage, Error> {
+        let (filter, now) = (list.filter.parse::<Filter>()?, self.clock.wall());
         let progress = shard.progress();
         let end = crate::fetch::bound(Isolation::ReadCommitted, &progress);
         let below = list.below.unwrap_or(end).min(end);
         let size = if list.page_size == 0 { PAGE_DEFAULT } else { list.page_size.min(PAGE_MAX) };
         // The first offset at or after `from` that has not been replayed or purged.
         let next_open = |from: Offset| {
-            read_queue(&shard, &letters_group, |queue| queue.next_open(from))
-                .unwrap_or(from)
-                .max(progress.log_start)
+            let next = |queue: &Queue| match parks && queue.parking().totals().jobs() > 0 {
+                true => from.max(queue.start()),
+                false => queue.next_open(from),
+            };
+            read_queue(shard, group, next).unwrap_or(from).max(progress.log_start)
         };
         let chosen: BTreeSet<Offset> = list.offsets.iter().copied().collect();
         let is_chosen = |offset: Offset| chosen.is_empty() || chosen.contains(&offset);
@@ -237,7 +260,7 @@ impl QueueManager {
             next
         };
         let retained = end.get() - progress.log_start.get().min(end.get());
-        let total = read_queue(&shard, &letters_group, |queue| queue.open(end)).unwrap_or(retained);
+        let total = letter_count(shard, &place.topic, end).unwrap_or(retained);
         let mut page = LetterPage { total, end, ..LetterPage::default() };
         let (mut next, mut scanned, mut bytes) = (next_chosen(list.from), 0, 0);
         while next < below {
@@ -245,7 +268,7 @@ impl QueueManager {
                 page.next = Some(next);
                 break;
             }
-            let (batches, read_to) = self.log.read_records(&shard, next, STEP_BYTES).await?;
+            let (batches, read_to) = self.log.read_records(shard, next, STEP_BYTES).await?;
             scanned += STEP_BYTES;
             if read_to <= next {
                 break;

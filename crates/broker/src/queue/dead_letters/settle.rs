@@ -1,9 +1,11 @@
 //! Requests that change a record's state without a worker: mark a dead letter as handled, or reopen a record for replay.
 
+use super::owner::owning_queue;
 use crate::forward::{Retry, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::types::error::Error;
+use crate::queue::types::names::LETTERS_GROUP;
 use flotilla_machine::queue::{Refusal, Settled, Settlement};
 use flotilla_types::{GroupId, Offset, ShardId};
 use std::time::Duration;
@@ -39,6 +41,12 @@ impl QueueManager {
     /// Marks records as settled in a partition that this node leads.
     async fn finish_here(&self, shard: ShardId, group: &GroupId, offsets: &[Offset]) -> Result<(), Error> {
         self.check_writable(shard)?;
+        if group.as_str() == LETTERS_GROUP {
+            let (place, replica) = self.confirmed_place(shard).await?;
+            if let Some(owner) = owning_queue(&replica, &place.topic) {
+                return self.cancel_letters(owner, place.topic, offsets).await;
+            }
+        }
         let queue = self.queue_partition(shard, group, true).await?;
         let finish = |offset: &Offset| Settlement::Finish { from: *offset, to: offset.next() };
         queue.settle_all(offsets.iter().map(finish).collect()).await?;

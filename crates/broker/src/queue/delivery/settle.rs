@@ -23,7 +23,7 @@ use flotilla_types::{
 };
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The maximum number of settlements in one request.
@@ -249,6 +249,25 @@ impl QueuePartition {
                 Err(error) => *result = Err(error.clone()),
             }
         }
+    }
+
+    /// Those of the jobs that are open or parked.
+    pub(in crate::queue) async fn unsettled_among(
+        &self,
+        offsets: Vec<Offset>,
+    ) -> Result<BTreeSet<Offset>, Error> {
+        // A job that moves between memory and the store is found by one of the three reads.
+        let open = || {
+            self.read_state(|state| {
+                offsets.iter().copied().filter(|offset| !state.is_closed(*offset)).collect()
+            })
+        };
+        let mut unsettled: BTreeSet<Offset> = open()?;
+        if unsettled.len() < offsets.len() {
+            unsettled.extend(self.parked_at(offsets.clone()).await?.into_keys());
+            unsettled.append(&mut open()?);
+        }
+        Ok(unsettled)
     }
 
     /// Those of the jobs that are not settled, each with its place if it is parked.

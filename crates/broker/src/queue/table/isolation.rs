@@ -16,10 +16,17 @@ const ISOLATE_AFTER: u32 = 3;
 pub(super) struct Limits {
     /// The failures after which it is dead-lettered.
     pub attempts: u32,
-    /// The crashes after which it is delivered alone.
+    /// The crashes after which it is delivered alone, or 0 if it never is.
     crashes: u32,
     /// The failures after which the batches of share consumers get smaller. It is Kafka's number.
     full_batches: u32,
+}
+
+impl Limits {
+    /// Whether the group protects records from the failures of others.
+    pub const fn isolates(self) -> bool {
+        self.crashes > 0
+    }
 }
 
 impl Table {
@@ -57,7 +64,8 @@ impl Table {
     /// Whether a failure of another record of its worker would dead-letter this one, which was not delivered alone.
     pub fn may_be_bystander(&self, offset: Offset) -> bool {
         self.entries.get(&offset).is_some_and(|entry| {
-            entry.is_last_retry(self.limits())
+            self.limits().isolates()
+                && entry.is_last_retry(self.limits())
                 && !entry.is_suspect()
                 && matches!(entry.state, State::Leased(lease) if self.crowded.contains(&lease.holder))
         })
@@ -66,7 +74,8 @@ impl Table {
 
 impl Entry {
     pub(super) const fn goes_alone(&self, limits: Limits) -> bool {
-        self.crashes >= limits.crashes || (self.is_suspect() && self.failures + 1 >= limits.attempts)
+        limits.isolates()
+            && (self.crashes >= limits.crashes || (self.is_suspect() && self.failures + 1 >= limits.attempts))
     }
 
     /// The most records of a delivery that includes this one. As in Kafka, each further release halves it, so that few

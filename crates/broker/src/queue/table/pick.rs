@@ -189,7 +189,7 @@ impl Table {
                 return fresh.into_iter().collect();
             }
         }
-        if self.limits().attempts == 1 && !confirms_start {
+        if self.limits().attempts == 1 && self.limits().isolates() && !confirms_start {
             // A record that only waited at this worker would be dead-lettered if the worker died.
             places = places.min(usize::from(is_idle));
         }

@@ -214,16 +214,25 @@ async fn settings_change_the_limits_on_attempts_releases_and_crashes() {
         let found = get(&node, 0).await;
         assert_eq!((found.state, found.attempts), (state, attempts), "{setting:?}");
     }
-    for (isolate_after, delivered) in [(1, vec![0]), (2, vec![0, 1])] {
+    for (isolate_after, delivered) in [(1, vec![0]), (2, vec![0, 1]), (0, vec![0, 1])] {
         let node = node_after(Policy::default(), &[Step::Plain(2)]).await;
         set(&node.broker, Setting::IsolateAfter(Some(isolate_after))).await;
         take(&node.broker, 1).await;
         tokio::time::sleep(Duration::from_secs(60)).await;
         assert_eq!(offsets(&take(&node.broker, 2).await), delivered);
-        let never = node
-            .broker
-            .change_queue_settings(&context(), &group(), vec![Setting::IsolateAfter(Some(0))])
-            .await;
-        assert_eq!(never.unwrap_err().describe().message, "isolate_after is 0, expected a number from 1");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_isolation_every_expired_lease_uses_an_attempt() {
+    for max_deliveries in [1, 2, 5] {
+        let node = node_after(Policy { max_deliveries, ..Policy::default() }, &[Step::Plain(2)]).await;
+        set(&node.broker, Setting::IsolateAfter(Some(0))).await;
+        for attempt in 1..=max_deliveries {
+            let counts: Vec<_> = take(&node.broker, 2).await.iter().map(|job| job.delivery_count).collect();
+            assert_eq!(counts, [attempt; 2]);
+            tokio::time::sleep(Duration::from_secs(60)).await;
+        }
+        assert_eq!([get(&node, 0).await.state, get(&node, 1).await.state], [JobState::Dead; 2]);
     }
 }

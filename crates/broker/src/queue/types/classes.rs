@@ -11,9 +11,6 @@ pub(in crate::queue) fn check_classes(policy: &Policy, settings: &Settings) -> R
             Failure::new(Reason::InvalidArgument, format!("{field} is {why}")).with("field", field),
         ))
     };
-    if settings.isolate_after == Some(0) {
-        return invalid("isolate_after", "0, expected a number from 1".to_owned());
-    }
     for (field, selector) in [("priority_by", &settings.priority_by), ("fair_by", &settings.fair_by)] {
         if let Some(header @ Selector::Header(_)) = selector
             && policy.order_by_key

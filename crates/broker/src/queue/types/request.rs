@@ -10,9 +10,7 @@ use std::time::Duration;
 /// A worker asks for records of a topic, by way of any node.
 #[derive(Clone, Debug)]
 pub struct Pull {
-    /// For which group.
     pub group: GroupId,
-    /// Of which topic.
     pub topic: TopicName,
     /// At most this many; 0 = 1.
     pub max_records: u32,
@@ -48,7 +46,6 @@ impl Side {
 /// A worker opens a stream with the leader of some partitions.
 #[derive(Clone, Debug)]
 pub struct Open {
-    /// For which group.
     pub group: GroupId,
     /// The same in all streams of a worker. Without it, each stream is a worker of its own.
     pub member: Option<MemberId>,
@@ -123,9 +120,7 @@ pub enum Probe {
 /// A record that is handed to a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
-    /// Its topic.
     pub topic: TopicName,
-    /// Its partition.
     pub partition: PartitionId,
     /// Its place there.
     pub offset: Offset,
@@ -154,6 +149,9 @@ pub struct Delivery {
     /// The hash of its tenant, if [`StreamOptions::tenant_breaker`] applies to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<u64>,
+    /// When its first attempt started, if that has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_delivery: Option<TimestampMs>,
 }
 
 /// What a worker says of a record that it was given.

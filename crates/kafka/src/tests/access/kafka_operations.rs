@@ -1,4 +1,4 @@
-//! What Kafka's operations allow. `tests/kafka/differential/access.py` compares the same with Apache Kafka.
+//! What Kafka's operations allow. `tests/clients/differential/access.py` compares the same with Apache Kafka.
 
 use super::rows::{populate, rows};
 use super::{Row, connect_as, denials};

@@ -205,8 +205,8 @@ async fn cancel_leased(cell: &Cell<'_>) {
     let Held { mut holder, leased, successor, unrelated } = Held::new(cell).await;
     holder.expect(unrelated, 1).await;
     assert_eq!((cell.cancel("a").await, cell.cancel("b").await), ((1, 1), (0, 1)));
-    // Kafka's protocol cannot report it.
-    assert!(cell.api == Api::Share || holder.is_cancelled(leased).await);
+    // The protocols of Kafka and SQS cannot report it.
+    assert!(matches!(cell.api, Api::Share | Api::Sqs) || holder.is_cancelled(leased).await);
     let (replacement, mut rival) = (cell.send("a").await, Worker::new(cell, "rival"));
     rival.process(cell.send("c").await).await;
     holder.fail(leased).await;
@@ -284,7 +284,8 @@ async fn revoked_lease(cell: &Cell<'_>) {
     let mut rival = Worker::new(cell, "rival");
     rival.process(successor).await;
     rival.process(unrelated).await;
-    assert!(holder.settle(leased, Outcome::Ack).await.is_err());
+    // In SQS, a delete with an outdated handle succeeds without an effect.
+    assert_eq!(holder.settle(leased, Outcome::Ack).await.is_ok(), cell.api == Api::Sqs);
     assert_eq!(cell.state(leased).await, JobState::Cancelled);
 }
 

@@ -9,6 +9,7 @@ mod write;
 
 pub(super) use write::{run_schedule, schedule};
 
+use super::sqs::{delivery_id, sqs};
 use super::*;
 use flotilla_broker::testing::{administrator, exhaust_read_memory};
 use flotilla_testkit::until;
@@ -64,6 +65,7 @@ fn exemption(entrance: Entrance, is_forwarded: bool, guarantee: Guarantee) -> Op
             "the controller stores its record, which has at most 16 KiB"
         }
         (Write(Writer::Console), LargestRecord) => "a form is sized for 1 MiB",
+        (Write(Writer::Sqs), LargestRecord) => "SQS limits a message to 1 MiB",
         _ => return None,
     })
 }
@@ -172,7 +174,10 @@ async fn prepare(node: &Node, guarantee: Guarantee) -> Vec<Cell<'_>> {
     let mut cells = Vec::new();
     for (entrance, is_forwarded) in entrances.flat_map(|entrance| [(entrance, false), (entrance, true)]) {
         if exemption(entrance, is_forwarded, guarantee).is_none() {
-            cells.push(Cell { node, entrance, is_forwarded, topic: format!("{guarantee:?}{}", cells.len()) });
+            let deduplicates = matches!(guarantee, Guarantee::Deduplication | Guarantee::Reconnect);
+            let suffix = if deduplicates && entrance == Entrance::Write(Writer::Sqs) { ".fifo" } else { "" };
+            let topic = format!("{guarantee:?}{}{suffix}", cells.len());
+            cells.push(Cell { node, entrance, is_forwarded, topic });
         }
     }
     join_all(cells.iter().map(|cell| cell.prepare(guarantee))).await;
@@ -196,7 +201,9 @@ impl Cell<'_> {
                 self.create(&self.source(), vec![NodeId(1)], guarantee).await;
                 self.create_queue(&self.source(), Some(&self.topic)).await;
             }
-            Entrance::Read(Reader::KafkaShare) => self.create_queue(&self.topic, None).await,
+            Entrance::Write(Writer::Sqs) | Entrance::Read(Reader::KafkaShare | Reader::Sqs) => {
+                self.create_queue(&self.topic, None).await;
+            }
             _ => {}
         }
         if is_reader {
@@ -223,13 +230,15 @@ impl Cell<'_> {
         let name = |name| TopicName::new(name).unwrap();
         let policy = flotilla_broker::queue::Policy {
             dead_letter_topic: dead_letters.map(name),
+            order_by_key: topic.contains(".fifo"),
             ..Default::default()
         };
         let group = flotilla_types::GroupId::new(topic).unwrap();
         let update = flotilla_broker::queue::UpdateQueue {
             group,
             topics: vec![name(topic)],
-            changes: Vec::new(),
+            // It would exclude a compacted topic.
+            changes: vec![flotilla_broker::queue::Setting::HoldRetention(Some(dead_letters.is_some()))],
             policy,
         };
         until("a queue group", async || {

@@ -73,16 +73,13 @@ pub(super) async fn pull(
 
 /// The record, and the fields of the delivery.
 fn split(delivery: &Delivery) -> (Record, Value) {
-    let Delivery { partition, offset, timestamp, schema_id, .. } = *delivery;
-    let record =
-        Record { partition, offset, timestamp, schema_id, ..Record::parse_shared(&delivery.record, 0) };
     let fields = json!({
         "delivery_id": BASE64_STANDARD.encode(&delivery.id),
         "delivery_count": delivery.delivery_count,
         "acquire_count": delivery.acquire_count,
         "lease_expires_ms": delivery.lease_expires,
     });
-    (record, fields)
+    (crate::web::records::of_delivery(delivery), fields)
 }
 
 pub(super) async fn settle(

@@ -20,8 +20,6 @@ use std::fmt::Write;
 
 /// The usual size of a record's other fields, and of those of its response.
 const LINE_OVERHEAD: usize = 2048;
-/// A response of up to this size is rendered in place, unless it needs a schema. The pool would cost more than the work.
-const INLINE_MAX_BYTES: usize = 64 << 10;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -187,25 +185,18 @@ pub(super) async fn write_records(
     if records.is_empty() {
         return Ok(format!("{{\"{field}\":[]{rest}}}\n").into());
     }
-    let (name, memory) = (topic.clone(), broker.read_memory().clone());
-    let has_subject = broker.routes().topics.get(&topic).is_some_and(|topic| topic.resolved.schema_subject);
-    let is_cheap = !has_subject
-        && records.iter().map(|(record, _)| record.weight()).sum::<usize>() <= INLINE_MAX_BYTES
-        && !records.iter().any(|(record, _)| record.may_name_schema());
-    let write = move |converter: Option<&Converter>| {
+    let (name, (records, fields)): (_, (Vec<_>, Vec<_>)) = (topic.clone(), records.into_iter().unzip());
+    let write = move |converter: Option<&Converter>, records: &[Record]| {
         let mut lines =
-            records.iter().map(|(record, more)| write_record(converter, &name, record, more.clone()));
+            records.iter().zip(fields).map(|(record, more)| write_record(converter, &name, record, more));
         // The first line is extended in place, because only a single record can be large.
         let mut json = lines.next().unwrap_or_default();
         json.insert_str(0, &format!("{{\"{field}\":["));
         lines.for_each(|line| json.extend([",", &line]));
         json.extend(["]", &rest, "}\n"]);
-        memory.track(json.into())
+        json.into_bytes()
     };
-    if is_cheap {
-        return Ok(write(None));
-    }
-    broker.with_converter(context, &topic, move |converter| write(Some(converter))).await.map_err(failed)
+    crate::web::records::render(broker, context, &topic, records, write).await.map_err(failed)
 }
 
 fn write_record(converter: Option<&Converter>, topic: &TopicName, record: &Record, more: Value) -> String {

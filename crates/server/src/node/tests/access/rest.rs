@@ -1,6 +1,8 @@
-//! Authentication, ACLs and quotas for every route of the REST API.
+//! Authentication, ACLs and quotas for every route of the web port.
 
 use super::*;
+use crate::node::tests::console::log;
+use crate::node::tests::sqs::sqs;
 use crate::node::tests::web::{exchange, rest};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use std::collections::BTreeSet;
@@ -129,6 +131,103 @@ async fn every_route_of_the_http_api_authenticates_and_authorizes() {
         assert_eq!(status, 200, "{route}: {response}");
     }
     dev.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_action_of_sqs_authenticates_and_authorizes() {
+    let (see, write, read) = (("describe", "topic:q"), ("write", "topic:q"), ("read", "topic:q"));
+    let (work, manage) = (("read", "group:q"), ("alter", "group:q"));
+    let (alter, create) = (("alter", "topic:q"), ("create", "topic:q"));
+    // Each action, its ACLs, and the text of its error once it is permitted.
+    let cases: [(_, &[_], _); 21] = [
+        ("CreateQueue", &[create, read, manage], ""),
+        ("SendMessage", &[see, write], ""),
+        ("SendMessageBatch", &[see, write], ""),
+        ("ReceiveMessage", &[read, work], ""),
+        ("DeleteMessage", &[see, work], "ReceiptHandleIsInvalid"),
+        ("DeleteMessageBatch", &[see, work], ""),
+        ("ChangeMessageVisibility", &[see, work], "ReceiptHandleIsInvalid"),
+        ("ChangeMessageVisibilityBatch", &[see, work], ""),
+        ("GetQueueUrl", &[see], ""),
+        ("ListQueues", &[], ""),
+        ("GetQueueAttributes", &[see, ("describe", "group:q")], ""),
+        ("SetQueueAttributes", &[read, manage], ""),
+        ("TagQueue", &[see, alter], ""),
+        ("UntagQueue", &[see, alter], ""),
+        ("ListQueueTags", &[see], ""),
+        ("ListDeadLetterSourceQueues", &[see], ""),
+        ("StartMessageMoveTask", &[see], "not the dead-letter queue"),
+        ("ListMessageMoveTasks", &[see, read], ""),
+        ("CancelMessageMoveTask", &[read, work], "not running"),
+        ("PurgeQueue", &[see, manage], ""),
+        ("DeleteQueue", &[see, ("delete", "group:q")], ""),
+    ];
+    let actions: BTreeSet<_> = cases.iter().map(|case| format!("AmazonSQS.{}", case.0)).collect();
+    assert_eq!(actions, crate::web::sqs::ACTIONS.iter().map(|action| action.0.to_owned()).collect());
+    let message =
+        json!({"Id": "a", "MessageBody": "private", "ReceiptHandle": "AQID", "VisibilityTimeout": 1});
+    let mut request = json!({
+        "QueueName": "q", "QueueUrl": "q", "SourceArn": "arn:aws:sqs:r:1:q", "TaskHandle": "q:1", "Attributes": {},
+        "Tags": {"a": "b"}, "TagKeys": ["a"], "Entries": [message],
+    });
+    request.as_object_mut().unwrap().extend(message.as_object().unwrap().clone());
+    log::capture();
+    let ((dev, admin), position) = (strict(AuthMode::Required).await, log::position());
+    let (node, broker) = (&dev.node, &dev.node.broker);
+    let mut secrets = vec![Token::random().reveal().to_owned(), "private".to_owned()];
+    let unknown = format!("X-Amz-Security-Token: {}", secrets[0]);
+    for (index, (action, acls, refusal)) in cases.into_iter().enumerate() {
+        for (header, text) in [(&bearer(&admin), "set AWS_SESSION_TOKEN"), (&unknown, "UnrecognizedClient")] {
+            let error = sqs(node, action, &request, &[header]).await.unwrap_err();
+            assert!(error.starts_with("HTTP 403") && error.contains(text), "{action}: {error}");
+        }
+        let principal = format!("user{index}");
+        let token = token(broker, &principal, None).await;
+        let header = format!("X-Amz-Security-Token: {}", token.reveal());
+        secrets.push(token.reveal().to_owned());
+        for acl in acls {
+            let error = sqs(node, action, &request, &[&header]).await.unwrap_err();
+            assert!(error.starts_with("HTTP 403") && error.contains("AccessDenied"), "{action}: {error}");
+            broker.grant(&administrator(), rule(&principal, *acl)).await.unwrap();
+        }
+        let result = throttled(broker, &principal, sqs(node, action, &request, &[&header])).await;
+        match result {
+            Ok(response) => {
+                assert!(refusal.is_empty() && response["QueueUrls"].is_null(), "{action}: {response}");
+            }
+            Err(error) => assert!(!refusal.is_empty() && error.contains(refusal), "{action}: {error}"),
+        }
+    }
+    a_dead_letter_queue_gets_copies_or_is_refused(node, &admin).await;
+    let text = log::since(position);
+    assert!(text.contains("AmazonSQS.SendMessage") && text.contains("call=\"delete_queue\""), "{text}");
+    assert!(!secrets.iter().any(|secret| text.contains(secret)), "{text}");
+    dev.node.stop().await;
+}
+
+/// A reader that is added later does not prevent the copies, and neither refusal creates a queue.
+async fn a_dead_letter_queue_gets_copies_or_is_refused(node: &Node, admin: &Token) {
+    let create = async |token: &Token, name: &str, target: Option<&str>| {
+        let policy = target.map(
+            |name| json!({"deadLetterTargetArn": format!("arn:aws:sqs:r:1:{name}"), "maxReceiveCount": 1}),
+        );
+        let attributes =
+            json!({"RedrivePolicy": policy.map(|policy| policy.to_string()).unwrap_or_default()});
+        let header = format!("X-Amz-Security-Token: {}", token.reveal());
+        sqs(node, "CreateQueue", &json!({"QueueName": name, "Attributes": attributes}), &[&header]).await
+    };
+    let (broker, root) = (&node.broker, administrator());
+    create(admin, "dead", None).await.unwrap();
+    create(admin, "early", Some("dead")).await.unwrap();
+    broker.grant(&root, rule("support", ("read", "topic:dead"))).await.unwrap();
+    let early = broker.get_queue_group(&root, &flotilla_types::GroupId::new("early").unwrap()).await.unwrap();
+    assert_eq!(early.unwrap().warnings, []);
+    let error = create(admin, "late", Some("dead")).await.unwrap_err();
+    assert!(error.starts_with("HTTP 400") && error.contains("would have no copy"), "{error}");
+    broker.grant(&root, rule("maker", ("create", "topic:half"))).await.unwrap();
+    create(&token(broker, "maker", None).await, "half", None).await.unwrap_err();
+    assert!(!broker.routes().topics.contains_key("half"));
+    assert_eq!(broker.queue_names(&root, "", None).await.unwrap().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

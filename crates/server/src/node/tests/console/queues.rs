@@ -124,11 +124,13 @@ async fn a_dead_letter_is_decoded_and_the_settings_are_shown() {
         Setting::Filter(Some(r#"headers.tier == "<b>""#.to_owned())),
         Setting::MaxRate("50/s".parse().ok()),
         Setting::Canary("10%".parse().ok()),
+        Setting::UnlimitedAttempts(Some(true)),
     ];
     site.broker().change_queue_settings(&site.context(), &group(), settings).await.unwrap();
     let page = admin.get(QUEUE).await;
     page.expect(200, r#"== "<b>" Max rate 50/s Canary 10%"#);
     page.expect(200, "Hold retention true Dead letters true Close uses attempt false");
+    page.expect(200, "Max attempts Unlimited");
     page.expect(200, "flotilla queue canary --group workers");
     site.stop().await;
 }

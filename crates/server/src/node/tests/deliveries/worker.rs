@@ -3,7 +3,8 @@
 use super::share::Session;
 use super::stream::Stream;
 use super::*;
-use base64::prelude::{BASE64_STANDARD, Engine};
+use crate::node::tests::sqs::{delivery_id, sqs};
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,11 +17,13 @@ pub(super) enum Api {
     Forwarded,
     Pull,
     Http,
+    Sqs,
     Share,
 }
 
 impl Api {
-    pub const ALL: [Self; 5] = [Self::Stream, Self::Forwarded, Self::Pull, Self::Http, Self::Share];
+    pub const ALL: [Self; 6] =
+        [Self::Stream, Self::Forwarded, Self::Pull, Self::Http, Self::Sqs, Self::Share];
 }
 
 #[derive(Clone, Debug)]
@@ -118,7 +121,7 @@ impl<'a> Worker<'a> {
     }
 
     async fn poll(&mut self) -> Result<(), String> {
-        let is_per_partition = !matches!(self.cell.api, Api::Pull | Api::Http);
+        let is_per_partition = !matches!(self.cell.api, Api::Pull | Api::Http | Api::Sqs);
         let partitions = if is_per_partition { self.cell.leaders()?.len() as i32 } else { 1 };
         for partition in 0..partitions {
             let jobs = match self.cell.api {
@@ -126,6 +129,7 @@ impl<'a> Worker<'a> {
                 Api::Share => self.session(partition).await?.fetch().await,
                 Api::Pull => self.pull().await,
                 Api::Http => self.pull_http().await,
+                Api::Sqs => self.receive_message().await,
             }?;
             self.held.extend(jobs.iter().map(|job| (job.position, job.id.clone())));
             self.received.extend(jobs);
@@ -154,6 +158,23 @@ impl<'a> Worker<'a> {
             }
         };
         Ok(page["deliveries"].as_array().unwrap().iter().map(parse).collect())
+    }
+
+    async fn receive_message(&self) -> Result<Vec<Leased>, String> {
+        let request = json!({"QueueUrl": self.cell.name, "AttributeNames": ["All"]});
+        let response = sqs(self.cell.node, "ReceiveMessage", &request, &[]).await?;
+        let parse = |message: &Value| {
+            let id = message["MessageId"].as_str().unwrap();
+            Leased {
+                position: (
+                    i32::from_str_radix(&id[9..13], 16).unwrap(),
+                    i64::from_str_radix(&id[24..], 16).unwrap(),
+                ),
+                attempt: message["Attributes"]["ApproximateReceiveCount"].as_str().unwrap().parse().unwrap(),
+                id: delivery_id(message),
+            }
+        };
+        Ok(response["Messages"].as_array().into_iter().flatten().map(parse).collect())
     }
 
     async fn post(&self, call: &str, body: Value) -> Result<Value, String> {
@@ -187,6 +208,14 @@ impl<'a> Worker<'a> {
                 .into_inner(),
             Api::Share => {
                 return self.session(position.0).await?.settle(position.1, outcome).await.map(|()| false);
+            }
+            Api::Sqs => {
+                let action =
+                    if outcome == Outcome::Ack { "DeleteMessage" } else { "ChangeMessageVisibility" };
+                let handle = BASE64_URL_SAFE_NO_PAD.encode(&id);
+                let request =
+                    json!({"QueueUrl": self.cell.name, "ReceiptHandle": handle, "VisibilityTimeout": 0});
+                return sqs(self.cell.node, action, &request, &[]).await.map(|_| false);
             }
             Api::Http => {
                 let outcome = outcome.as_str_name().trim_start_matches("OUTCOME_").to_lowercase();

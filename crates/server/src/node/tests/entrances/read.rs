@@ -21,15 +21,16 @@ pub(super) enum Reader {
     Receive,
     HttpRead,
     HttpPull,
+    Sqs,
     Kafka,
     KafkaShare,
     Console,
 }
 
 impl Reader {
-    pub const ALL: [Self; 11] = {
+    pub const ALL: [Self; 12] = {
         use Reader::*;
-        [Fetch, Consume, Read, Subscribe, Pull, Receive, HttpRead, HttpPull, Kafka, KafkaShare, Console]
+        [Fetch, Consume, Read, Subscribe, Pull, Receive, HttpRead, HttpPull, Sqs, Kafka, KafkaShare, Console]
     };
 }
 
@@ -59,7 +60,7 @@ impl Cell<'_> {
     /// Reads from the start, or continues after the first record.
     pub(super) async fn read(&self, reader: Reader, after: Option<&str>) -> Result<Received, String> {
         let (node, topic, offset) = (self.node, &self.topic, i64::from(after.is_some()));
-        if let (Reader::Pull | Reader::Receive | Reader::HttpPull, Some(id)) = (reader, after) {
+        if let (Reader::Pull | Reader::Receive | Reader::HttpPull | Reader::Sqs, Some(id)) = (reader, after) {
             self.settle(id, Outcome::Ack).await?;
         }
         let (cursor, text) =
@@ -99,6 +100,13 @@ impl Cell<'_> {
                 )
                 .await?;
                 Received::new(page.to_string().as_bytes(), text(&page["deliveries"][0]["delivery_id"]))
+            }
+            Reader::Sqs => {
+                let names = TRACE.map(|(name, _)| name);
+                let request = serde_json::json!({"QueueUrl": topic, "WaitTimeSeconds": 10, "MessageAttributeNames": names});
+                let page = sqs(node, "ReceiveMessage", &request, &[]).await?;
+                let id = page["Messages"].get(0).map(|message| BASE64_STANDARD.encode(delivery_id(message)));
+                Received::new(page.to_string().as_bytes(), id)
             }
             Reader::Kafka => kafka::fetch(node, topic, offset).await,
             Reader::KafkaShare => kafka::share_fetch(node, topic).await,

@@ -11,6 +11,7 @@ pub(super) enum Writer {
     Produce,
     Send,
     Http,
+    Sqs,
     Kafka,
     Console,
     Schedule,
@@ -18,8 +19,16 @@ pub(super) enum Writer {
 }
 
 impl Writer {
-    pub const ALL: [Self; 7] =
-        [Self::Produce, Self::Send, Self::Http, Self::Kafka, Self::Console, Self::Schedule, Self::DeadLetter];
+    pub const ALL: [Self; 8] = [
+        Self::Produce,
+        Self::Send,
+        Self::Http,
+        Self::Sqs,
+        Self::Kafka,
+        Self::Console,
+        Self::Schedule,
+        Self::DeadLetter,
+    ];
 }
 
 #[derive(Default)]
@@ -61,6 +70,14 @@ impl Cell<'_> {
                 let record = json!({"value": input.value, "message_id": input.message_id, "deliver_at_ms": input.deliver_at});
                 let line = format!("POST /v1/topics/{topic}/records {{\"records\":[{record}]}}");
                 http(node, &line, &headers.iter().map(String::as_str).collect::<Vec<_>>()).await.map(drop)
+            }
+            Writer::Sqs => {
+                let headers: Vec<_> = input.trace().map(|(name, value)| format!("{name}: {value}")).collect();
+                let (body, id) = (&input.value, input.message_id);
+                let request = json!({"QueueUrl": topic, "MessageBody": body, "MessageGroupId": id, "MessageDeduplicationId": id});
+                sqs(node, "SendMessage", &request, &headers.iter().map(String::as_str).collect::<Vec<_>>())
+                    .await
+                    .map(drop)
             }
             Writer::Kafka => kafka::produce(node, topic, input).await,
             Writer::Console => {

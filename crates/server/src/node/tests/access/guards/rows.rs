@@ -6,6 +6,7 @@ use bytes::Bytes;
 use flotilla_broker::access::scram;
 use flotilla_broker::admin::{ListAccess, Trim};
 use flotilla_broker::fetch::{Isolation, kafka_offsets};
+use flotilla_broker::gateway::StartRedrive;
 use flotilla_broker::groups::classic::{Identity, Join, SyncGroup};
 use flotilla_broker::groups::kafka::{Heartbeat, Intent};
 use flotilla_broker::groups::{self, Holder, OffsetCommit, Seek, SeekTo, Subscription};
@@ -60,6 +61,10 @@ fn views() -> Vec<Row> {
         [] => broker.list_queues(caller, flotilla_broker::ListQueues::default()).await;
         ["describe group"] => broker.queue_results(caller, &cell.queue).await;
         ["describe topic"] => broker.queues_of_topic(caller, &cell.topic);
+        ["describe topic"] => broker.find_queue(caller, &cell.topic, false).await;
+        [] => broker.queue_names(caller, "", None).await;
+        ["read topic"] => broker.list_redrives(caller, &cell.topic).await;
+        ["read group", "read topic"] => broker.cancel_redrive(caller, &cell.queue, &cell.topic, 1).await;
         [] => broker.list_queue_groups(caller, groups::ListGroups::default()).await;
         [] => broker.local_registry(caller);
         [] => broker.open_transactions(caller, None).await;
@@ -176,6 +181,7 @@ fn changes() -> Vec<Row> {
         ["delete group"] => broker.delete_queue(caller, &cell.queue, true, false).await, logs r#"new="force=true""#;
         ["alter group", "read topic"] => broker.retry_job(caller, &cell.queue, &cell.topic, (FIRST, Offset(0))).await,
             logs r#"new="retried=waiting""#;
+        ["read group", "read topic"] => broker.start_redrive(caller, &redrive(cell)).await, logs r#"new="rate=5/s""#;
         ["alter group", "read topic"] => broker.cancel_records(caller, &jobs(cell)).await, logs r#"new="cancelled=1""#;
         ["alter group", "read topic"] =>
             broker.reschedule_jobs(caller, &jobs(cell), Due::After(Duration::from_secs(3600))).await,
@@ -219,6 +225,11 @@ async fn latest_offset(Cell { broker, caller, topic, .. }: &Cell) -> Response {
 
 async fn step(run: Result<LetterRun, queue::Error>) -> Result<queue::Progress, queue::Error> {
     run?.next().await.unwrap()
+}
+
+fn redrive(cell: &Cell) -> StartRedrive {
+    let rate = flotilla_types::Rate::per_second(5);
+    StartRedrive { source: cell.topic.clone(), group: cell.queue.clone(), destination: None, rate }
 }
 
 fn location(cell: &Cell) -> RecordLocation {

@@ -1,0 +1,174 @@
+//! The protocol of SQS. The tables of `access`, `deliveries` and `entrances` have its other guarantees.
+
+use super::entrances::http;
+use super::web::{exchange, rest};
+use super::*;
+use crate::web::sqs::ACTIONS;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use flotilla_broker::testing::administrator;
+use flotilla_types::TopicName;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+const SIGNED: &str =
+    "Authorization: AWS4-HMAC-SHA256 Credential=key/20200101/eu-west-1/sqs/aws4_request, Signature=0";
+
+pub(super) async fn sqs(
+    node: &Node,
+    action: &str,
+    request: &Value,
+    headers: &[&str],
+) -> Result<Value, String> {
+    let target = format!("X-Amz-Target: AmazonSQS.{action}");
+    http(node, &format!("POST / {request}"), &[&[target.as_str()], headers].concat()).await
+}
+
+pub(super) fn delivery_id(message: &Value) -> Bytes {
+    BASE64_URL_SAFE_NO_PAD.decode(message["ReceiptHandle"].as_str().unwrap()).unwrap().into()
+}
+
+/// The head and the body of the response.
+async fn post(node: &Node, headers: &str, body: &str) -> (String, String) {
+    let stream = tokio::net::TcpStream::connect(node.addresses.web.unwrap()).await.unwrap();
+    let request = format!("POST / HTTP/1.0\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let response = exchange(stream, &request).await;
+    response.split_once("\r\n\r\n").map(|(head, body)| (head.to_owned(), body.to_owned())).unwrap()
+}
+
+fn has(actual: &Value, expected: &Value) -> bool {
+    match (actual, expected) {
+        (Value::Object(_), Value::Object(fields)) => {
+            fields.iter().all(|(name, field)| has(&actual[name], field))
+        }
+        (Value::Array(actual), Value::Array(items)) => {
+            actual.len() == items.len() && actual.iter().zip(items).all(|(actual, item)| has(actual, item))
+        }
+        _ => actual == expected,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn responses_have_the_format_of_sqs() {
+    let dev = dev().await;
+    let (mut variables, mut mismatches, mut used) = (BTreeMap::new(), Vec::new(), BTreeSet::new());
+    for line in include_str!("sqs.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let line = variables
+            .iter()
+            .fold(line.to_owned(), |line, (name, value): (&&str, &String)| line.replace(name, value));
+        let (request, expected) = line.split_once(" => ").unwrap();
+        let (action, request) = request.split_once(' ').unwrap();
+        let mut request: Value = serde_json::from_str(request).unwrap();
+        if let Some((fields, url)) = request.as_object_mut().zip(variables.get("$URL")) {
+            fields.entry("QueueUrl").or_insert_with(|| url.as_str().into());
+        }
+        let headers = format!(
+            "X-Amz-Target: AmazonSQS.{action}\r\nHost: localhost:1\r\nX-Forwarded-Proto: https\r\n{SIGNED}"
+        );
+        let (head, body) = post(&dev.node, &headers, &request.to_string()).await;
+        let body: Value = serde_json::from_str(&body).unwrap();
+        let is_expected = match expected.strip_prefix("error ") {
+            Some(error) => {
+                let (code, text) = error.split_once(' ').unwrap_or((error, ""));
+                head.contains(&format!("x-amzn-query-error: {code};Sender"))
+                    && head[9..].starts_with("40")
+                    && body["message"].as_str().unwrap().contains(text)
+            }
+            None => head[9..].starts_with("200") && has(&body, &serde_json::from_str(expected).unwrap()),
+        };
+        let headers = ["content-type: application/x-amz-json-1.0", "x-amzn-requestid: "];
+        if !is_expected || !headers.iter().all(|header| head.contains(header)) {
+            mismatches.push(format!("{line}\n  got {} {body}", &head[9..12]));
+        }
+        let found = [
+            ("$URL", &body["QueueUrl"]),
+            ("$ID", &body["MessageId"]),
+            ("$NEXT", &body["NextToken"]),
+            ("$HANDLE", &body["Messages"][0]["ReceiptHandle"]),
+        ];
+        variables
+            .extend(found.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))));
+        used.insert(format!("AmazonSQS.{action}"));
+    }
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+    assert!(ACTIONS.iter().all(|(name, _)| used.contains(*name)));
+    let (head, body) = post(&dev.node, SIGNED, "Action=ListQueues&Version=2012-11-05").await;
+    assert!(
+        head[9..].starts_with("400") && body.contains("<Message>") && body.contains("update the AWS SDK"),
+        "{body}"
+    );
+    dev.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_are_jobs_within_the_limits_of_sqs() {
+    let dev = dev().await;
+    let call = async |action, mut request: Value| {
+        request["QueueUrl"] = "q".into();
+        sqs(&dev.node, action, &request, &[]).await
+    };
+    call("CreateQueue", json!({"QueueName": "q"})).await.unwrap();
+    call("SetQueueAttributes", json!({"Attributes": {"MessageRetentionPeriod": "60"}})).await.unwrap();
+    let queue = dev
+        .node
+        .broker
+        .find_queue(&administrator(), &TopicName::new("q").unwrap(), true)
+        .await
+        .unwrap()
+        .unwrap();
+    // Retention reports the jobs that it deletes only if their group holds it.
+    assert!(queue.settings.holds_retention() && queue.topic.resolved.max_retention_delay.is_some());
+    let attributes = json!({"tenant": {"DataType": "String", "StringValue": "acme"}});
+    let trace = "traceparent: 00-000000000000000000000000000000ab-00000000000000cd-01";
+    let message = json!({"QueueUrl": "q", "MessageBody": "first", "MessageAttributes": attributes});
+    sqs(&dev.node, "SendMessage", &message, &[trace, "X-Amzn-Trace-Id: Root=1"]).await.unwrap();
+    let (_, pulled) = rest(&dev.node, r#"POST /v1/queues/q/pull {"topic":"q"}"#, &[]).await;
+    let job = pulled["deliveries"][0].to_string();
+    assert!(
+        ["first", "tenant", "acme", "Root=1", &trace[13..48]].iter().all(|part| job.contains(part)),
+        "{job}"
+    );
+    let request =
+        v1::GetTraceRequest { of: Some(v1::get_trace_request::Of::TraceId(trace[16..48].to_owned())) };
+    let spans = ClusterClient::new(dev.channel.clone()).get_trace(request).await.unwrap().into_inner().spans;
+    assert!(spans.iter().any(|span| span.name == "AmazonSQS.SendMessage"), "{spans:?}");
+
+    let record = json!({"value": {"base64": "/w=="}, "headers": {"h": "1"}});
+    http(&dev.node, &format!("POST /v1/topics/q/records {}", json!({"records": [record]})), &[])
+        .await
+        .unwrap();
+    let received = call("ReceiveMessage", json!({"MessageAttributeNames": ["All"]})).await.unwrap();
+    let attributes = json!({"h": {"DataType": "String", "StringValue": "1"}, "sqs.body_encoding": {"StringValue": "base64"}});
+    assert!(
+        has(&received, &json!({"Messages": [{"Body": "/w==", "MessageAttributes": attributes}]})),
+        "{received}"
+    );
+
+    // Digits that do not compress.
+    let digits = (0..1_u64 << 16).map(|n| format!("{:016x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+    let largest = digits.collect::<Vec<_>>().concat();
+    let sent = call("SendMessage", json!({"MessageBody": largest})).await.unwrap();
+    let received = &call("ReceiveMessage", json!({})).await.unwrap()["Messages"][0];
+    assert!(received["Body"] == largest && received["MD5OfBody"] == sent["MD5OfMessageBody"]);
+    let entries = |count: usize, body: &str| json!({"Entries": (0..count).map(|id| json!({"Id": id.to_string(), "MessageBody": body})).collect::<Value>()});
+    let many =
+        |count: usize, value: Value| (0..count).map(|n| (format!("k{n}"), value.clone())).collect::<Value>();
+    let attribute = json!({"DataType": "String", "StringValue": "a"});
+    for (action, request, text) in [
+        ("SendMessage", json!({"MessageBody": format!("{largest}x")}), "MaximumMessageSize is 1048576"),
+        ("SendMessage", json!({"MessageBody": largest.repeat(10)}), "send fewer or smaller messages"),
+        (
+            "SendMessage",
+            json!({"MessageBody": "a", "MessageAttributes": many(100, attribute)}),
+            "100 attributes",
+        ),
+        ("SendMessageBatch", entries(2, &largest), "BatchRequestTooLong"),
+        ("SendMessageBatch", entries(100, "a"), "TooManyEntriesInBatchRequest"),
+        ("SendMessageBatch", entries(10_000, "a"), "more than 5000"),
+        ("TagQueue", json!({"Tags": many(500, json!("a"))}), "limit 50"),
+    ] {
+        let error = call(action, request).await.unwrap_err();
+        assert!(error.starts_with("HTTP 400") && error.contains(text), "{error:.300}");
+    }
+    assert_eq!(call("ReceiveMessage", json!({})).await.unwrap(), json!({}));
+    dev.node.stop().await;
+}
