@@ -53,7 +53,7 @@ fn build(variant: &str, features: &[&str]) -> Binaries {
         return within(&Path::new(&given).join(variant));
     }
     let profile = profile_directory();
-    // As in scripts/prepare. An example selects the features of the tests, whose build a development build shares.
+    // As in scripts/lib/prepare. An example selects the features of the tests, whose build a development build shares.
     let selection: &[&str] = if profile.ends_with("release") {
         &["--release"]
     } else {

@@ -23,7 +23,7 @@ pub fn is_released_jaeger(jaeger: &Path) -> bool {
     version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("\"gitVersion\":\"v2."))
 }
 
-/// The UI files for a Jaeger that is not a release, if `scripts/prepare-jaeger` has extracted them.
+/// The UI files for a Jaeger that is not a release, if `scripts/lib/prepare-jaeger` has extracted them.
 pub fn jaeger_ui_files() -> Option<PathBuf> {
     Some(cache().join("jaeger-ui")).filter(|directory| directory.join("index.html").is_file())
 }
@@ -53,7 +53,7 @@ pub fn go_client() -> PathBuf {
     file("the client of tests/interop/go", "FLOTILLA_TEST_GO_CLIENT", "go-client/client")
 }
 
-/// The directory in which `scripts/prepare-stubs` has built `bin/grpcurl`, and the examples in `go` and `java`.
+/// The directory in which `scripts/lib/prepare-stubs` has built `bin/grpcurl`, and the examples in `go` and `java`.
 pub fn stub_programs() -> PathBuf {
     let directory = cache().join("stubs");
     if !directory.join("bin/grpcurl").is_file() {
@@ -125,7 +125,7 @@ pub fn missing(what: &str, why: &str) -> ! {
     panic!("{what} is missing: {why}. See \"External test dependencies\" in docs/internals/testing.md")
 }
 
-/// The same directory as in `scripts/prepare`.
+/// The same directory as in `scripts/lib/prepare`.
 fn cache() -> PathBuf {
     let home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache");
     settings::text("XDG_CACHE_HOME").map_or_else(home, PathBuf::from).join("flotilla")

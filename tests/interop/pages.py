@@ -1,6 +1,6 @@
 """Type-checks the examples of docs/using/python.md or typescript.md, and runs them against three nodes with TLS and tokens.
 
-Run it in a temporary directory, in which this Python and Node.js can import the packages; see scripts/prepare-clients.
+Run it in a temporary directory, in which this Python and Node.js can import the packages; see scripts/lib/prepare-clients.
 Each code block is a program, and a `text` block after it has its output lines, in any order. In a comment before the block,
 `terminate` sends SIGTERM after that output, and `jaeger` leaves the example to pages_jaeger.py. A `standalone`
 example starts its own node, and does not get the cluster's variables.

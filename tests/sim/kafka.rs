@@ -39,7 +39,7 @@ impl Listener {
             auto_create_topics: false,
             follower_reads: true,
             idle_timeout: Duration::from_secs(600),
-            buffer_bytes: flotilla_kafka::BUFFER_BYTES,
+            buffer_bytes: 512 << 20,
             data_dir: String::new(),
         };
         Self(Arc::new(Service::new(broker.clone(), options, clock, Tracer::off(), Metrics::default())))

@@ -57,7 +57,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
     let told = run_all(&seeds, is_traced);
     let differ = differing(&told, &run_all(&repeated, is_traced));
     if is_test {
-        // For the list of the slowest tests in scripts/summary.
+        // For the list of the slowest tests in scripts/lib/summary.
         told.iter().for_each(|told| println!("{:.2}s seed {}", told.duration.as_secs_f64(), told.seed));
     } else if told.len() <= 3 {
         told.iter().for_each(|told| print!("{}", told.text));

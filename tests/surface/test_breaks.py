@@ -29,7 +29,7 @@ class Lists(unittest.TestCase):
             self.assertEqual((directory / "kind.txt").read_text().count("kept"), 1)
 
     def test_every_release_of_the_soak_is_recorded(self) -> None:
-        [releases] = re.findall(r"(?m)^releases=\(([^)]+)\)", (ROOT / "scripts/prepare").read_text("utf-8"))
+        [releases] = re.findall(r"(?m)^releases=\(([^)]+)\)", (ROOT / "scripts/lib/prepare").read_text("utf-8"))
         for version, commit in (release.split("=") for release in releases.split()):
             recorded = lists.releases().get(version, "")
             self.assertTrue(recorded.startswith(commit), f"run scripts/surface record {version} {commit}")

@@ -14,7 +14,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("tls", &["types"]),
     ("http-client", &["tls", "types"]),
     ("schema", &["types"]),
-    ("store", &["types"]),
+    ("store", &["types", "macros"]),
     ("archive", &["store", "tls", "types"]),
     ("machine", &["types", "macros"]),
     ("raft", &["machine", "store", "types", "macros"]),

@@ -3,7 +3,7 @@
 use crate::repository::Repository;
 
 /// Where the feature may be asked for: the scripts that build for mutants and long tests, and the test harness.
-const MAY_ASK: &[&str] = &["scripts/mutants", "scripts/prepare", "tests/harness/binaries.rs"];
+const MAY_ASK: &[&str] = &["scripts/mutants", "scripts/lib/prepare", "tests/harness/binaries.rs"];
 
 /// Names each manifest that turns the feature on by itself, and each script or unit that builds with it.
 pub fn check(repository: &Repository) -> Vec<String> {

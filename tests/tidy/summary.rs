@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 fn bash(commands: &str) -> Output {
     let logs = tempfile::tempdir().expect("a temporary directory");
     let script = format!(
-        "set -euo pipefail; . scripts/prepare; . scripts/suites; . scripts/tiers; logs=$0 target=$0; {commands}"
+        "set -euo pipefail; . scripts/lib/prepare; . scripts/lib/suites; . scripts/lib/tiers; logs=$0 target=$0; {commands}"
     );
     let mut bash = Command::new("bash");
     bash.args(["-c", &script]).arg(logs.path()).current_dir(root()).output().expect("Bash starts")

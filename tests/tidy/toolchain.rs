@@ -101,7 +101,7 @@ fn libclang_is_found_where_distributions_install_it() {
         let path = system.path().join(file);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, "").unwrap();
-        let script = r#". scripts/prepare; has_libclang "$0" && echo found || echo missing"#;
+        let script = r#". scripts/lib/prepare; has_libclang "$0" && echo found || echo missing"#;
         let mut bash = Command::new("bash");
         bash.args(["-c", script]).arg(system.path()).env_remove("LIBCLANG_PATH").current_dir(root());
         assert_eq!(stdout(&mut bash), expected, "{file}");
@@ -110,7 +110,7 @@ fn libclang_is_found_where_distributions_install_it() {
 
 #[test]
 fn an_optimized_build_is_current_until_an_input_changes() {
-    const CHECKOUT: &str = r#". scripts/prepare; root="$(realpath "$0")/a clone"; target=$root/target
+    const CHECKOUT: &str = r#". scripts/lib/prepare; root="$(realpath "$0")/a clone"; target=$root/target
         mkdir -p "$root"/{.git,.cargo,crates/a,target/release} && cd "$root" || exit
         touch -d @100 .git/HEAD .cargo/config.toml Cargo.{toml,lock} crates/a/{Cargo.toml,flotilla{,-server}.rs}
         for name in flotilla flotilla-server; do

@@ -21,7 +21,7 @@ REPLACEMENTS = {
     # The checksum covers the body as it was sent, which encoding it again may not reproduce.
     "Records records = 11;": "bytes records = 11;",
 }
-OLD_PROTOC = ("bash", "-c", '. scripts/prepare && . scripts/prepare-clients && run_lowest_protoc "$@"', "generate.py")
+OLD_PROTOC = ("bash", "-c", '. scripts/lib/prepare && . scripts/lib/prepare-clients && run_lowest_protoc "$@"', "generate.py")
 INSTALLED_PROTOC = (sys.executable, "-m", "grpc_tools.protoc")
 
 

@@ -134,7 +134,7 @@ impl Consumer {
             cluster.nodes.iter().map(|node| format!("{}:{KAFKA_PORT}", node.ip)).collect();
         let mut command = python(old);
         command.args(["-m", "drivers.share", &bootstrap.join(","), SOURCE, "share", group, group, "-"]);
-        command.current_dir(root().join("tests/kafka")).stdin(Stdio::piped());
+        command.current_dir(root().join("tests/clients")).stdin(Stdio::piped());
         Self::start(cluster, command, group).await
     }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// share runs the command that tests/kafka/share_group.py describes.
+// share runs the command that tests/clients/share_group.py describes.
 func (d franzDriver) share(name, group string) {
 	var mutex sync.Mutex
 	failed := map[int32]bool{}

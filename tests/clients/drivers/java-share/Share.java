@@ -7,7 +7,7 @@ import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** The share command of the Java client, which needs Kafka 4.2. tests/kafka/share_group.py describes it. */
+/** The share command of the Java client, which needs Kafka 4.2. tests/clients/share_group.py describes it. */
 public class Share {
     public static void main(String[] args) {
         var name = args[3];

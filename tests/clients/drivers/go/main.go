@@ -1,4 +1,4 @@
-// The drivers of franz-go, sarama and kafka-go. The first argument selects the library; tests/kafka/clients.py describes the rest.
+// The drivers of franz-go, sarama and kafka-go. The first argument selects the library; tests/clients/clients.py describes the rest.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// The driver of KafkaJS. tests/kafka/clients.py describes the commands.
+// The driver of KafkaJS. tests/clients/clients.py describes the commands.
 const { randomUUID } = require("node:crypto");
 const { once } = require("node:events");
 const { readFileSync } = require("node:fs");

@@ -1,6 +1,6 @@
 """The worker in proto/examples/go against three nodes. Its handler waits for the duration in a job's value.
 
-FLOTILLA_TEST_GO_WORKER is the program that scripts/prepare-stubs has built.
+FLOTILLA_TEST_GO_WORKER is the program that scripts/lib/prepare-stubs has built.
 """
 
 import os

@@ -15,7 +15,7 @@ import (
 	xdgscram "github.com/xdg-go/scram"
 )
 
-// tests/kafka/credentials.py describes the variables.
+// tests/clients/credentials.py describes the variables.
 var (
 	ca        = os.Getenv("DRIVER_CA")
 	identity  = os.Getenv("DRIVER_IDENTITY")

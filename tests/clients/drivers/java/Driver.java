@@ -15,7 +15,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** The driver of Apache Kafka's Java client. tests/kafka/clients.py describes the commands. */
+/** The driver of Apache Kafka's Java client. tests/clients/clients.py describes the commands. */
 public record Driver(String bootstrap, String topic) {
     public static void main(String[] args) throws Exception {
         var driver = new Driver(args[0], args[1]);

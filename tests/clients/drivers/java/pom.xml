@@ -1,4 +1,4 @@
-<!-- The libraries of Driver.java, and Kafka's tools, applications and tests. scripts/prepare-kafka sets kafka.version. -->
+<!-- The libraries of Driver.java, and Kafka's tools, applications and tests. scripts/lib/prepare-kafka sets kafka.version. -->
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>flotilla</groupId><artifactId>kafka-tests</artifactId><version>1</version><packaging>pom</packaging>

@@ -6,9 +6,13 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from group import Group
 from nodes import Nodes
+
+# tests/sqs uses this module without the Kafka clients.
+if TYPE_CHECKING:
+    from group import Group
 
 NODES = ("1", "2", "3")
 # Long enough for several sends, and shorter than an election timeout.
@@ -72,7 +76,7 @@ def is_running(pid: int) -> bool:
     return False
 
 
-def disrupt_nodes(group: Group, *selectors: Callable[[], str]) -> None:
+def disrupt_nodes(group: "Group", *selectors: Callable[[], str]) -> None:
     for fault in (kill_node, pause_node):
         for select in selectors:
             node = select()

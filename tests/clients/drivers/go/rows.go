@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A row is a record. tests/kafka/rows.py describes its text form.
+// A row is a record. tests/clients/rows.py describes its text form.
 type row struct {
 	partition  int32
 	offset     int64

@@ -13,7 +13,7 @@ import org.apache.kafka.common.security.oauthbearer.OAuthBearerTokenCallback;
 import org.apache.kafka.common.security.plain.PlainLoginModule;
 import org.apache.kafka.common.security.scram.ScramLoginModule;
 
-/** The security settings of {@link Driver}. tests/kafka/credentials.py describes the variables. */
+/** The security settings of {@link Driver}. tests/clients/credentials.py describes the variables. */
 public final class Security implements AuthenticateCallbackHandler {
     private static final String CA = System.getenv("DRIVER_CA");
     private static final String IDENTITY = System.getenv("DRIVER_IDENTITY");
