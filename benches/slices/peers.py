@@ -99,7 +99,7 @@ class Server(ABC):
             for n, process in enumerate(self.processes):
                 if process.poll() is not None:
                     raise BenchmarkError(f"node {n + 1} of {self.version} exited:\n{self.path(n, 'log').read_text()[-2000:]}")
-            return all(map(_is_listening, self.addresses)) and self.is_ready()
+            return all(map(is_listening, self.addresses)) and self.is_ready()
 
         wait_until(is_up, f"the nodes of {self.version}", interval=0.5)
 
@@ -107,15 +107,22 @@ class Server(ABC):
         return self.directory / f"node-{n + 1}.{suffix}"
 
 
+def maven_libraries(server: str, version: str) -> Path:
+    """Installs the dependencies of the server's pom.xml in benches/peers, and returns their directory."""
+    name = server.lower()
+    libraries = WORK / f"{name}-{version}"
+    if not (libraries / "installed").exists():
+        goal = ["dependency:copy-dependencies", f"-DoutputDirectory={libraries}", f"-D{name}.version={version}"]
+        libraries.mkdir(parents=True, exist_ok=True)
+        pom = shutil.copy(ROOT / f"benches/peers/{name}-pom.xml", libraries / "pom.xml")
+        tools.install(server, "mvn", "--batch-mode", "--quiet", "--file", pom, *goal)
+        (libraries / "installed").touch()
+    return libraries
+
+
 def java(*words: object) -> list[object]:
     """A command with Kafka's libraries."""
-    libraries = WORK / f"kafka-{KAFKA_VERSION}"
-    if not (libraries / "installed").exists():
-        goal = ["dependency:copy-dependencies", f"-DoutputDirectory={libraries}", f"-Dkafka.version={KAFKA_VERSION}"]
-        libraries.mkdir(parents=True, exist_ok=True)
-        pom = shutil.copy(ROOT / "benches/peers/kafka-pom.xml", libraries / "pom.xml")
-        tools.install("Kafka", "mvn", "--batch-mode", "--quiet", "--file", pom, *goal)
-        (libraries / "installed").touch()
+    libraries = maven_libraries("Kafka", KAFKA_VERSION)
     return ["java", f"-Dlog4j2.configurationFile=file:{ROOT}/benches/peers/kafka-log4j2.xml", "-cp", f"{libraries}/*", *words]
 
 
@@ -189,7 +196,7 @@ class Rabbit(Server):
         mapper = free_address()
         command = [self.home / "bin/epmd", "-address", "127.0.0.1", "-port", _port(mapper)]
         self.run.start(command, "anywhere", {}, self.directory / "epmd.log")
-        wait_until(lambda: _is_listening(mapper), "Erlang's port mapper")
+        wait_until(lambda: is_listening(mapper), "Erlang's port mapper")
         self.distribution_ports = [_port(free_address()) for _ in NODES]
         self.environment = {
             "PATH": f"{self.home}/bin:{os.environ['PATH']}",
@@ -227,7 +234,7 @@ def _port(address: str) -> str:
     return address.rpartition(":")[2]
 
 
-def _is_listening(address: str) -> bool:
+def is_listening(address: str) -> bool:
     with socket.socket() as client:
         return client.connect_ex(("127.0.0.1", int(_port(address)))) == 0
 

@@ -32,11 +32,20 @@ func (d *httpDriver) client() *httpClient {
 }
 
 func (c *httpClient) post(path string, body object, result any) error {
+	return c.exchange("/v1/"+path, http.Header{"Content-Type": {"application/json"}}, body, result)
+}
+
+func (c *httpClient) exchange(path string, header http.Header, body object, result any) error {
 	encoded, err := json.Marshal(body)
 	if err != nil {
 		return err
 	}
-	response, err := c.Post("http://"+c.address+"/v1/"+path, "application/json", bytes.NewReader(encoded))
+	request, err := http.NewRequest(http.MethodPost, "http://"+c.address+path, bytes.NewReader(encoded))
+	if err != nil {
+		return err
+	}
+	request.Header = header
+	response, err := c.Do(request)
 	if err != nil {
 		return err
 	}
@@ -46,6 +55,8 @@ func (c *httpClient) post(path string, body object, result any) error {
 		return err
 	} else if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s: %s: %s", path, response.Status, text)
+	} else if len(text) == 0 {
+		return nil
 	}
 	return json.Unmarshal(text, result)
 }
@@ -73,26 +84,34 @@ func (d *httpDriver) Work(delivered, done func([]byte)) error {
 }
 
 func (c *httpClient) runJob(delivered, done func([]byte)) error {
-	path := "queues/workers-of-" + *topic
-	// Random values are not UTF-8, so they arrive in base64.
-	var pulled struct {
-		Deliveries []struct {
-			ID    string `json:"delivery_id"`
-			Value []byte
-		}
-	}
-	if err := c.post(path+"/pull", object{"topic": *topic, "limit": 1, "wait": "20s"}, &pulled); err != nil {
+	group := "workers-of-" + *topic
+	jobs, err := c.pull(group, 1)
+	if err != nil || len(jobs) == 0 {
 		return err
 	}
-	for _, job := range pulled.Deliveries {
-		delivered(job.Value)
-		var settled struct{ Failed int }
-		if err := c.post(path+"/settle", object{"settlements": []object{{"delivery_id": job.ID, "outcome": "ack"}}}, &settled); err != nil {
-			return err
-		} else if settled.Failed > 0 {
-			return errors.New("an acknowledgement has failed")
-		}
-		done(job.Value)
+	delivered(jobs[0].value)
+	if err = c.settle(group, jobs); err == nil {
+		done(jobs[0].value)
 	}
-	return nil
+	return err
+}
+
+func (c *httpClient) pull(group string, limit int) ([]job, error) {
+	// Random values are not UTF-8, so they arrive in base64.
+	type delivery struct {
+		ID    string `json:"delivery_id"`
+		Value []byte
+	}
+	var pulled struct{ Deliveries []delivery }
+	err := c.post("queues/"+group+"/pull", object{"topic": *topic, "limit": limit, "wait": "20s"}, &pulled)
+	return mapped(pulled.Deliveries, func(each delivery) job { return job{each.ID, each.Value} }), err
+}
+
+func (c *httpClient) settle(group string, jobs []job) error {
+	settlements := mapped(jobs, func(each job) object { return object{"delivery_id": each.handle, "outcome": "ack"} })
+	var settled struct{ Failed int }
+	if err := c.post("queues/"+group+"/settle", object{"settlements": settlements}, &settled); err != nil || settled.Failed == 0 {
+		return err
+	}
+	return errors.New("an acknowledgement has failed")
 }

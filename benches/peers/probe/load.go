@@ -73,6 +73,8 @@ type source struct {
 func openLoad(driver Driver, records *ledger, verified *audit) func(*slice) {
 	if *leaders != "" {
 		return openLoop(records)
+	} else if *mode == "cycle" {
+		return openCycle(supporting[*httpDriver](driver), verified)
 	}
 	connect := func() Producer {
 		p, err := driver.Producer(*mode == "batched" || *mode == "backlog")

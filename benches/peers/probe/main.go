@@ -51,18 +51,18 @@ const (
 )
 
 var (
-	driverName = flag.String("driver", "flotilla", "flotilla, http, kafka, nats, amqp or floor")
+	driverName = flag.String("driver", "flotilla", "flotilla, http, sqs, kafka, nats, amqp or floor")
 	urls       = flag.String("urls", "", "comma-separated addresses of the nodes")
 	topic      = flag.String("topic", "load", "name of the topic")
 	parts      = flag.Int("parts", 1, "number of partitions, streams or queues")
-	mode       = flag.String("mode", "batched", "a load: batched, unbatched, paced, backlog or idle; or create, drop, leaders, stored or acls")
+	mode       = flag.String("mode", "batched", "a load: batched, unbatched, paced, backlog, cycle or idle; or create, drop, leaders, stored or acls")
 	size       = flag.Int("size", recordBytes, "bytes per value")
 	window     = flag.Int("window", 1000, "records in flight per partition (batched)")
-	producers  = flag.Int("producers", 1, "number of connections (unbatched, idle)")
+	producers  = flag.Int("producers", 1, "number of connections (unbatched, cycle, idle)")
 	leaders    = flag.String("leaders", "", "comma-separated PARTITION=ADDRESS, which selects the event loop (unbatched, idle)")
 	rate       = flag.Int("rate", 100, "records per second (paced)")
 	workers    = flag.Int("workers", 0, "number of queue workers, which complete the records")
-	held       = flag.Int("held", 40, "maximum records that a worker has and has not yet acknowledged")
+	held       = flag.Int("held", 40, "maximum records that a worker has and has not yet acknowledged; the size of a batch (cycle)")
 	until      = flag.String("until", "ack", "the event at a worker that completes a record: delivery or ack")
 	failover   = flag.Bool("failover", false, "retry after errors and after a short timeout")
 	fetchBytes = flag.Int("fetch-bytes", 1<<20, "maximum bytes per partition and fetch (kafka, flotilla)")
@@ -78,7 +78,7 @@ func main() {
 	addresses := strings.Split(*urls, ",")
 	driver, isKnown := map[string]Driver{"flotilla": &flotillaDriver{addresses}, "kafka": &kafkaDriver{addresses},
 		"nats": &natsDriver{addresses}, "amqp": &amqpDriver{addresses: addresses},
-		"http": &httpDriver{addresses: addresses}, "floor": nil}[*driverName]
+		"http": &httpDriver{addresses: addresses}, "sqs": &httpDriver{addresses: addresses}, "floor": nil}[*driverName]
 	if !isKnown || *size < headerBytes || min(*parts, *window, *producers, *rate) < 1 {
 		die(fmt.Errorf("unknown driver, or a number is too small; see -help"))
 	}
