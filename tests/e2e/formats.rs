@@ -93,6 +93,10 @@ fn assert_whole(cluster: &Cluster, format: u32) {
         expected.extend(["tasks", "tasks.mail.dlq"]);
         assert_level_16_state(cluster);
     }
+    if format >= 3 + FeatureLevel::V0_4.get() {
+        expected.extend(["recovered", "reminders", "sqs", "widened"]);
+        assert_level_17_state(cluster);
+    }
     expected.sort_unstable();
     assert_eq!(names, expected, "what was deleted stays away");
     let lag = run(cluster, &words("group lag billing --by group -o json"), "").json();
@@ -139,6 +143,30 @@ fn assert_level_16_state(cluster: &Cluster) {
         ("quota list", "/1/client_id", json!("nightly")),
     ];
     assert_fields(cluster, &fields);
+}
+
+fn assert_level_17_state(cluster: &Cluster) {
+    let (jobs, lag) = ("queue jobs reminders", format!("group lag {:0300} --by group", 0));
+    let fields = [
+        (jobs, "/0/state", json!("RETRYING")),
+        (jobs, "/0/stack", json!("at remind")),
+        (jobs, "/1/state", json!("DELAYED")),
+        (jobs, "/2/state", json!("SKIPPED")),
+        ("queue describe reminders", "/settings/unique", json!("true")),
+        ("queue describe sqs", "/settings/sqs", json!("DelaySeconds=5")),
+        ("topic describe widened", "/partition_count", json!(3)),
+        (&lag, "/0/lag", json!(0)),
+    ];
+    assert_fields(cluster, &fields);
+    assert_eq!(output(cluster, "consume recovered --until-end -f %k,%v\\n"), "pear,20\napple,12\nplum,30\n");
+}
+
+/// Runs the jobs that were parked.
+fn use_level_17_state(cluster: &Cluster) {
+    for (offset, value) in [(0, "failing\n"), (1, "later\n")] {
+        output(cluster, &format!("queue retry reminders/0@{offset}"));
+        assert_eq!(output(cluster, "queue receive reminders --ack -n 1"), value);
+    }
 }
 
 /// Each row has a command, a JSON pointer into its output, and the expected value.
@@ -208,6 +236,9 @@ async fn what_earlier_versions_have_written_opens_whole() {
         assert_eq!(once.out.lines().count(), 12, "{}", once.out);
         if written >= 3 + FeatureLevel::V0_2.get() {
             use_level_15_state(&cluster).await;
+        }
+        if written >= 3 + FeatureLevel::V0_4.get() {
+            use_level_17_state(&cluster);
         }
         cluster.assert_healthy();
     }
