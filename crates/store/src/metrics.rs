@@ -27,7 +27,7 @@ flotilla_types::metrics! {
     corrupt_rows: Counter = register("corrupt_rows", "Corrupt rows read");
     read_errors: Counter = register("read_errors", "Reads that failed with an I/O error");
     markers: Counter = register("markers", "Durable-tail markers written");
-    compactions: Counter = register("compactions", "Compactions after purges");
+    compactions: Counter = register("compactions", "Compactions after purges, and merges of small files");
     reclaimable_bytes: Gauge =
         register_with_unit("reclaimable", "Estimated size of deleted data that is still on disk", Unit::Bytes);
     self_test_seconds: Gauge<f64, std::sync::atomic::AtomicU64> =

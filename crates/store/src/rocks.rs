@@ -5,7 +5,7 @@
 //! | `store-writer` | all writes | when closed and everything is synced, or when a write fails |
 //! | `store-marker` | the durable-tail marker | when stopped by `close`, or when writing it fails |
 //! | `store-reclaim` | moves payloads, removes files, flushes when idle; detects failed flushes | when stopped by `close`, or when a write fails |
-//! | `store-compact` | compactions after purges | when stopped by `close`, or when a write fails |
+//! | `store-compact` | compactions after purges, and merges of small files | when stopped by `close`, or when a write fails |
 //! | `store-watchdog` | detects a disk operation that hangs | when stopped by `close`, or when one hangs |
 
 use crate::chunks::Chunks;
