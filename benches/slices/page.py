@@ -90,8 +90,11 @@ def page(results: Results, chart: str) -> str:
     for heading, workloads, caption in SECTIONS:
         if shown := [row for name in workloads for row in rows if row.workload == name]:
             blocks += [f"### {heading}", _wrap(caption), _figures(results, shown, has_intervals=True), *_notes(shown)]
-    if costs := [[WORKLOADS[name].title, *_costs(results, name)] for name in COSTS if any(results.samples(name))]:
-        caption = "CPU time in µs / bytes written to the disk, including its journal / fsyncs, per record and for all three nodes together."
+    # Some machines cannot count everything.
+    counts = [count for count in COUNTS if any(results.pooled(name, FLOTILLA, count) for name in COSTS)]
+    if costs := [[WORKLOADS[name].title, *_costs(results, name, counts)] for name in COSTS if any(results.samples(name))]:
+        units = " / ".join(COUNTS[count] for count in counts)
+        caption = _wrap(f"Each cell has {units}, for all three nodes together. The bytes include the file system's journal.")
         blocks += ["### Cost per record", caption, _table(["", *_titles(results)], costs)]
     for samples in results.samples(FEATURES):
         caption = "The load is `flotilla bench`, which uses the Rust client. Intervals are again 95 % confidence intervals."
@@ -220,10 +223,10 @@ def _notes(rows: Sequence[Row]) -> list[str]:
     return [_wrap(" ".join(f"{mark} {text}" for mark, text in MARKS.items() if mark in used))] if used else []
 
 
-def _costs(results: Results, workload: str) -> Iterable[str]:
+def _costs(results: Results, workload: str, shown: Sequence[str]) -> Iterable[str]:
     """The counts are weighted by records, because a slice can have no write at all."""
     for name in (FLOTILLA, *results.peers):
-        records, counts = results.pooled(workload, name, "records"), (results.pooled(workload, name, each) for each in COUNTS)
+        records, counts = results.pooled(workload, name, "records"), (results.pooled(workload, name, each) for each in shown)
         means = (fmean(values, records) if len(values) == len(records) else None for values in counts)
         yield " / ".join("–" if mean is None else number(round(mean, 4)) for mean in means) if records else "–"
 
