@@ -49,8 +49,10 @@ impl FeatureLevel {
     pub const V0_3: Self = Self(16);
     /// The additions of release 0.4.0.
     pub const V0_4: Self = Self(17);
+    /// The additions of release 0.5.0.
+    pub const V0_5: Self = Self(18);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::V0_4;
+    pub const LATEST: Self = Self::V0_5;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }
