@@ -223,9 +223,6 @@ async fn what_earlier_versions_have_written_opens_whole() {
         assert_eq!(format(data.path()), written.max(3), "the format waits for the feature level");
         run(&cluster, &words("cluster upgrade finalize"), "").succeeded();
         assert_eq!(format(data.path()), 3 + FeatureLevel::LATEST.get());
-        let is_older = written < 3 + FeatureLevel::V0_3.get();
-        let behavior = run(&cluster, &words("cluster behavior -o json"), "").json();
-        assert_eq!(behavior["behavior"], if is_older { "0.2" } else { "0.3" }, "format {written}");
         // Adds an index row of the latest format to a partition with older ones.
         run(&cluster, &words("produce once -f %i,%v\\n"), "id-12,once 12\n").succeeded();
         // This version has written to it meanwhile.

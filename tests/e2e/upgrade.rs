@@ -102,9 +102,8 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
             applications.push(Application::start(&cluster, &old, client, load.resources.as_ref()).await);
         }
     }
-    let has_behavior_0_2 = old_level < FeatureLevel::V0_3.get();
     let letters = match &files {
-        Some(files) => Some(DeadLetters::start(&cluster, &old, files.admin(&old), has_behavior_0_2).await),
+        Some(files) => Some(DeadLetters::start(&cluster, &old, files.admin(&old)).await),
         None => None,
     };
     if old_level == latest {
@@ -125,8 +124,6 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
         letters.add_share_consumer(&cluster, "share-after").await;
         letters.finish(&cluster).await;
     }
-    let behavior = flotilla(&cluster, "cluster behavior -o json", "").json();
-    assert_eq!(behavior["behavior"], if has_behavior_0_2 { "0.2" } else { "0.3" }, "{behavior}");
 
     for application in applications {
         application.finish(&cluster).await;

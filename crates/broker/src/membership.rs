@@ -49,7 +49,6 @@ use std::sync::Arc;
 pub(crate) const HANDLERS: &[Handler<MembershipManager>] = &[
     Handler::of::<full_replicas::FindTrims>(),
     Handler::of::<FeatureUpdate>(),
-    Handler::of::<upgrade::behavior::SetBehavior>(),
     Handler::of::<moves::MoveReplicas>(),
     Handler::of::<moves::ReportMembership>(),
     Handler::of::<RegisterStore>(),

@@ -75,7 +75,6 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Health check", &crate::cluster::HEALTH, &["cluster health"]),
     ("Node", &crate::cluster::nodes::NODE, &["cluster nodes"]),
     ("Upgrade status", &crate::cluster::upgrade::NODE, &["cluster upgrade"]),
-    ("Behavior", &crate::cluster::behavior::RULE, &["cluster behavior"]),
     ("Time reset", &crate::cluster::reset_time::LOG, &["cluster reset-time"]),
     ("Scrubbed replica", &crate::cluster::scrub::REPLICA, &["cluster scrub"]),
     ("Recovered shard", &crate::cluster::recover::SHARD, &["cluster recover"]),

@@ -24,7 +24,6 @@ mod access;
 mod acls;
 mod archive;
 mod balancer;
-mod behavior;
 mod compaction;
 mod features;
 mod health;
@@ -47,7 +46,6 @@ pub use archive::{
     TopicRestore, VerifyReport,
 };
 pub use balancer::{Balancer, BalancerPlan, BalancerUpdate, CancelledMoves, MoveList, MoveReason, ShardMove};
-pub use behavior::{Behavior, BehaviorDifference};
 pub use compaction::CompactionStatus;
 pub use features::{Features, UpgradeState};
 pub use flotilla_types::trace::{TraceEvent, TraceSpan};

@@ -2,7 +2,6 @@
 
 use crate::errors::{Code, Error};
 use flotilla_types::access::{Acl, AclOperations, Effect};
-use flotilla_types::behavior::Behavior;
 use flotilla_types::{FeatureLevel, ResourceClass, ResourcePattern};
 use std::collections::BTreeMap;
 
@@ -83,8 +82,8 @@ impl Binding {
         bindings
     }
 
-    /// The ACL to store in a cluster with this feature level and behavior.
-    pub fn to_acl(&self, level: FeatureLevel, behavior: Behavior) -> Result<Acl, Error> {
+    /// The ACL to store in a cluster with this feature level.
+    pub fn to_acl(&self, level: FeatureLevel) -> Result<Acl, Error> {
         let Self { principal, operation, permission_type, .. } = self;
         let effect = match *permission_type {
             ALLOW => Effect::Allow,
@@ -104,8 +103,8 @@ impl Binding {
         acl.check().map_err(invalid)?;
         let older = AclOperations::ALL.without(AclOperations::KAFKA).with_kafka_code(*operation);
         match effect {
-            Effect::Allow if !behavior.kafka_acl_operations && !older.is_empty() => Ok(acl.with(older)),
             _ if level >= FeatureLevel::V0_3 => Ok(acl),
+            Effect::Allow if !older.is_empty() => Ok(acl.with(older)),
             _ => Err(invalid(format!(
                 "DENY, CLUSTER_ACTION and TWO_PHASE_COMMIT require feature level {}, but the cluster has {level}; finish the upgrade",
                 FeatureLevel::V0_3

@@ -2,13 +2,13 @@
 //! part of it.
 
 mod access;
-mod behavior;
 mod command;
 mod coordinators;
 mod features;
 mod group_configs;
 mod journal;
 mod kafka_addresses;
+mod letter_labels;
 mod move_records;
 mod moves;
 mod node_changes;

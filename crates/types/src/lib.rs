@@ -24,7 +24,6 @@
 pub mod access;
 pub mod api;
 pub mod batch;
-pub mod behavior;
 pub mod bytesize;
 pub mod change;
 pub mod chunk;

@@ -133,12 +133,6 @@ const CASES: &[[&str; 4]] = &[
     ],
     ["txn abort $(begin)", "true", "_ABORT", "flotilla txn describe $ID | grep _ABORT"],
     ["cluster resume --force", "true", "make the cluster writable", "echo b | flotilla produce $ID"],
-    [
-        "cluster behavior 0.2",
-        "flotilla cluster behavior 0.2 --yes",
-        "^  0.2: closes its connections",
-        "flotilla cluster behavior -o csv | grep ',0.2$'",
-    ],
 ];
 
 const RECREATE: &str = "flotilla topic delete $ID --yes; flotilla topic create $ID -p 1";

@@ -32,51 +32,39 @@ pub fn enable_kafka(cluster: &Cluster) {
 pub struct DeadLetters {
     old: Binaries,
     admin: Principal,
-    /// Whether the old release has the rules of 0.2, which its programs rely on.
-    has_behavior_0_2: bool,
-    /// They may read [`DESTINATION`], but not [`SOURCE`].
-    readers: Vec<Principal>,
+    /// It may read [`DESTINATION`], but not [`SOURCE`].
+    reader: Principal,
     producer: Producer,
     consumers: Vec<Consumer>,
 }
 
 impl DeadLetters {
     /// Starts a gRPC worker and a Kafka share consumer, each in its own group.
-    pub async fn start(cluster: &Cluster, old: &Binaries, admin: Principal, has_behavior_0_2: bool) -> Self {
+    pub async fn start(cluster: &Cluster, old: &Binaries, admin: Principal) -> Self {
         let run = |line: &str| admin.run(cluster, line, "").succeeded();
         run(&format!("topic create {SOURCE} --partitions 1"));
         run(&format!("topic create {DESTINATION}"));
-        let mut grants = vec![("support", DESTINATION)];
-        if has_behavior_0_2 {
-            grants.push(("auditor", "failed-*"));
-        } else {
-            // 0.3.0 copies a value only to a labeled topic, which such a reader needs an ACL with the exact name for.
-            run(&format!("topic update {DESTINATION} --label dead-letters-of={SOURCE}"));
-        }
-        let readers = grants.into_iter().map(|(name, topics)| {
-            run(&format!("access grant {name} read topic:{topics}"));
-            admin.create(cluster, name)
-        });
-        let readers = readers.collect();
+        // A value is copied only to a labeled topic, which such a reader needs an ACL with the exact name for.
+        run(&format!("topic update {DESTINATION} --label dead-letters-of={SOURCE}"));
+        run(&format!("access grant support read topic:{DESTINATION}"));
+        let reader = admin.create(cluster, "support");
         run(&format!("queue create {SOURCE} --group {QUEUE_GROUP} --dead-letter-topic {DESTINATION}"));
 
         let mut produce = admin.command(cluster);
         let producer = Producer::start(cluster, produce.args(["produce", SOURCE]), SOURCE, RECORD_INTERVAL);
         let consumers = vec![Consumer::worker(cluster, old).await];
-        let mut letters = Self { old: old.clone(), admin, has_behavior_0_2, readers, producer, consumers };
+        let mut letters = Self { old: old.clone(), admin, reader, producer, consumers };
         letters.add_share_consumer(cluster, "share-before").await;
         letters
     }
 
-    /// Under the rules of 0.3, a group that a share consumer creates stores no dead letters.
+    /// Creates the group first, because one that a share consumer creates stores no dead letters.
     pub async fn add_share_consumer(&mut self, cluster: &Cluster, group: &'static str) {
-        if !self.has_behavior_0_2 {
-            self.admin.run(cluster, &format!("queue create {SOURCE} --group {group}"), "").succeeded();
-        }
+        self.admin.run(cluster, &format!("queue create {SOURCE} --group {group}"), "").succeeded();
         self.consumers.push(Consumer::share(cluster, &self.old, group).await);
     }
 
-    /// Verifies the dead letters of each group, and that the readers receive those of the queue group.
+    /// Verifies the dead letters of each group, and that the reader receives those of the queue group.
     pub async fn finish(self, cluster: &Cluster) {
         let count = self.producer.finish();
         for Consumer { group, first, process } in &self.consumers {
@@ -91,10 +79,10 @@ impl DeadLetters {
             let list = format!("dead-letter list {SOURCE} --group {group} -n {count} -f %v\\n");
             assert_values(self.admin.run(cluster, &list, ""), &rejected);
             println!("figure: {} dead letters of {group}", rejected.len());
-            for reader in self.readers.iter().filter(|_| *group == QUEUE_GROUP) {
-                let letters = reader.run(cluster, &format!("consume {DESTINATION} --until-end"), "");
+            if *group == QUEUE_GROUP {
+                let letters = self.reader.run(cluster, &format!("consume {DESTINATION} --until-end"), "");
                 assert_values(letters, &rejected);
-                let source = reader.run(cluster, &format!("topic describe {SOURCE} -o json"), "");
+                let source = self.reader.run(cluster, &format!("topic describe {SOURCE} -o json"), "");
                 assert_eq!(source.refused().0, "PERMISSION_DENIED");
             }
         }

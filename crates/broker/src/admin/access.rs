@@ -263,7 +263,7 @@ impl Admin {
                 Command::AlterQuota { principal, produce_bytes, fetch_bytes }
             }
             Change::SetPassword { principal, mechanism, credential: Some(credential) }
-                if self.behavior().password_keeps_connections =>
+                if self.routes().level >= FeatureLevel::V0_3 =>
             {
                 Command::PutPassword { principal, mechanism, credential }
             }

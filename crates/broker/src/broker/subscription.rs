@@ -265,10 +265,6 @@ impl Member {
             self.close(Some(feed::about(&partition, Failure::new(Reason::RequestTimedOut, message))));
             return None;
         }
-        // The copies of a slow record can occupy all workers of a program that does not expect them.
-        if !self.broker.core.behavior().subscribe_redelivery {
-            return Some(progress_at.plus(self.ack_timeout));
-        }
         since = since.max(self.redelivered_at);
         if now.since(since) >= self.ack_timeout {
             self.ledger.mark_overdue(self.ack_timeout, now);

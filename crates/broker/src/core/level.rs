@@ -4,7 +4,6 @@ use super::Core;
 use crate::access::Denied;
 use flotilla_machine::Command;
 use flotilla_raft::Shard;
-use flotilla_types::behavior::Behavior;
 use flotilla_types::error::Describe;
 use flotilla_types::{Action, Failure, FeatureLevel, Reason, ShardId};
 use std::time::Duration;
@@ -63,11 +62,6 @@ impl Core {
         if self.has_level(level) && shard.read(flotilla_machine::Shard::level) < level {
             drop(shard.propose(Command::AdoptLevel(level), bytes::Bytes::new()));
         }
-    }
-
-    /// The rules that the cluster follows where releases differ.
-    pub(crate) fn behavior(&self) -> Behavior {
-        self.routes.load().behavior
     }
 
     /// Whether a new cluster is about to set its first level: it has none, and no node prevents it.

@@ -68,9 +68,6 @@ impl ReadOffers {
         term: Term,
         followers: Vec<NodeId>,
     ) -> Option<NodeId> {
-        if !self.core.behavior().follower_reads {
-            return None;
-        }
         let deadline = self.core.clock.monotonic().plus(FIRST_WAIT);
         for node in followers {
             loop {

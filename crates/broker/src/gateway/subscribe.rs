@@ -13,13 +13,11 @@ use crate::admin::Error;
 use crate::browse::Record;
 use crate::core::reserve::{SUBSCRIPTIONS_MAX, Table};
 use crate::forward::RequestError;
-use crate::routes::Routes;
 use flotilla_filter::Filter;
 use flotilla_types::{Failure, GroupId, MemberId, Reason, TopicName, duration, limits};
 use futures::stream::BoxStream;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
 const DEFAULT_UNACKNOWLEDGED: usize = 1000;
 const UNACKNOWLEDGED_MAX: usize = 10_000;
@@ -67,20 +65,11 @@ pub struct Update {
     pub skipped: Vec<Skipped>,
 }
 
-/// Adds an empty update after each idle interval, if the cluster's behavior has keepalives.
-pub fn with_keepalives(
-    updates: Subscribed,
-    routes: watch::Receiver<Arc<Routes>>,
-) -> BoxStream<'static, Result<Update, Failure>> {
-    Box::pin(futures::stream::unfold((updates, routes), |(mut updates, routes)| async move {
-        let update = loop {
-            match tokio::time::timeout(KEEPALIVE_INTERVAL, updates.recv()).await {
-                Ok(update) => break update?,
-                Err(_) if routes.borrow().behavior.subscribe_keepalives => break Ok(Update::default()),
-                Err(_) => {}
-            }
-        };
-        Some((update, (updates, routes)))
+/// Adds an empty update after each idle interval.
+pub fn with_keepalives(updates: Subscribed) -> BoxStream<'static, Result<Update, Failure>> {
+    Box::pin(futures::stream::unfold(updates, |mut updates| async move {
+        let update = tokio::time::timeout(KEEPALIVE_INTERVAL, updates.recv()).await;
+        Some((update.unwrap_or_else(|_| Some(Ok(Update::default())))?, updates))
     }))
 }
 

@@ -198,7 +198,6 @@ impl MembershipManager {
             repairs_max: shards_max as usize,
             moves_max: balancer.moves_max.min(shards_max) as usize,
             spreads_leaders: self.cluster_setting(LEADERS_DUE).unwrap_or(false),
-            overrides_pins: self.core.behavior().pins_yield_to_failures,
         }
     }
 

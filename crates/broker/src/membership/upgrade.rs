@@ -4,7 +4,6 @@
 //! delay survives a change of the controller's leader. Only that leader proposes. It uses commands that every build
 //! applies: the level is a feature, and the hold is a setting.
 
-pub(crate) mod behavior;
 mod status;
 
 pub use status::{FeatureUpdate, Features, UpgradeState};
@@ -18,7 +17,6 @@ use crate::forward::{
     Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
 };
 use flotilla_machine::controller::{CLUSTER_FEATURE, Command};
-use flotilla_types::behavior::Release;
 use flotilla_types::error::Describe;
 use flotilla_types::{FeatureLevel, Monotonic, NodeId, ShardId};
 use futures::future::BoxFuture;
@@ -145,7 +143,7 @@ impl MembershipManager {
             },
             FeatureUpdate::Finalize { without } => {
                 let features = self.features()?;
-                self.upgrade_to(&features, features.finalize_level(&without)?, "request").await?;
+                self.raise(&features, features.finalize_level(&without)?, "request").await?;
                 self.set(HOLD, None).await?;
             }
         }
@@ -188,15 +186,7 @@ impl MembershipManager {
         let features = self.features()?;
         let due = features.common_level().filter(|_| features.finalize_in == Some(Duration::ZERO));
         let Some(level) = due else { return Ok(()) };
-        self.upgrade_to(&features, level, "delay elapsed").await
-    }
-
-    /// Raises the level of a cluster that is in use. It keeps the rules that its programs were written for.
-    async fn upgrade_to(&self, features: &Features, level: FeatureLevel, cause: &str) -> Result<(), Error> {
-        if features.level < FeatureLevel::V0_3 && level >= FeatureLevel::V0_3 {
-            self.store_behavior(Release::V0_2).await?;
-        }
-        self.raise(features, level, cause).await
+        self.raise(&features, level, "delay elapsed").await
     }
 
     async fn raise(&self, features: &Features, level: FeatureLevel, cause: &str) -> Result<(), Error> {
@@ -206,6 +196,7 @@ impl MembershipManager {
                 && self.core.read_controller(|state| !state.topics().is_empty())?
             {
                 self.set(QUEUE_MIGRATION, Some(String::new())).await?;
+                self.core.command(self.core.read_controller(|state| state.mark_letters(false))?).await?;
             }
 
             self.core

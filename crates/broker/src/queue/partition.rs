@@ -150,8 +150,6 @@ pub(crate) struct QueuePartition {
     clock_anchor: AtomicI64,
     /// Whether the grace period has started, which background work does not trigger.
     is_grace_started: AtomicBool,
-    /// The rule with which the table's records were ranked. Changed only with the table.
-    pub(super) clamps_priorities: AtomicBool,
     /// When a worker last requested records.
     polled_at: Mutex<Option<Monotonic>>,
     pub(super) waiters: Waiters,
@@ -190,7 +188,6 @@ impl QueuePartition {
             group,
             place,
             shard,
-            clamps_priorities: AtomicBool::new(env.core.behavior().clamped_priorities),
             env,
             term,
             created,
@@ -549,9 +546,6 @@ impl QueuePartition {
         let table = self.table.lock();
         self.read_state(|state| state.settings() != table.settings() || state.policy() != table.policy())
             .unwrap_or(false)
-            || (table.settings().priority_by.is_some()
-                && self.clamps_priorities.load(Ordering::Relaxed)
-                    != self.env.core.behavior().clamped_priorities)
     }
 
     /// Like `adopt`, for a caller that holds the delivery lock.
@@ -562,7 +556,6 @@ impl QueuePartition {
         if settings.canary.is_none() {
             *self.outcomes.lock() = Default::default();
         }
-        self.clamps_priorities.store(self.env.core.behavior().clamped_priorities, Ordering::Relaxed);
         *table = table.with_policy(policy, start).with_settings(settings);
         self.reset_backlog();
         drop(table);

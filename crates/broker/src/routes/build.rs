@@ -7,7 +7,6 @@ use flotilla_machine::controller::{
     Changed, Controller, Member, MemberState, NodeState, Replica, ReplicaSet, Retirement, Topic,
     topic_restore_setting,
 };
-use flotilla_types::behavior::Behavior;
 use flotilla_types::{LogIndex, NodeId, ShardId, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -68,7 +67,7 @@ impl Routes {
             .collect();
         self.kafka_addresses = controller.kafka_addresses().clone();
         self.level = controller.level();
-        self.behavior = Behavior::of(controller.behavior());
+        self.has_unlabeled_letters = controller.has_unlabeled_letters();
         if *self.access != *controller.access() {
             self.access = Arc::new(controller.access().clone());
         }

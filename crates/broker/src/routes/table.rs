@@ -5,7 +5,6 @@
 use crate::routes::{KafkaConfigs, RouteError, Topics};
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_machine::controller::{Access, ApplicableAcls, Retirement};
-use flotilla_types::behavior::Behavior;
 use flotilla_types::topic::{ResolvedSettings, TopicSettings};
 use flotilla_types::{
     ClusterId, Failure, FeatureLevel, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, Reason, ShardId,
@@ -37,8 +36,8 @@ pub struct Routes {
     pub next_shard: ShardId,
     /// The feature level of the cluster.
     pub level: FeatureLevel,
-    /// The rules that the cluster follows where releases differ.
-    pub behavior: Behavior,
+    /// Whether dead-letter topics may lack the labels that their copies require.
+    pub has_unlabeled_letters: bool,
     /// Set if the cluster is retired, according to the controller or to this node's archive.
     pub retirement: Option<Retirement>,
     /// Tokens and access rules.

@@ -1,7 +1,6 @@
 //! `flotilla cluster`.
 
 pub(crate) mod balance;
-pub(crate) mod behavior;
 pub(crate) mod move_partition;
 pub(crate) mod moves;
 pub(crate) mod nodes;
@@ -83,11 +82,6 @@ pub enum Command {
     Balance(balance::Arguments),
     /// Show, hold or finalize the feature level during a rolling upgrade
     Upgrade(upgrade::Arguments),
-    /// Show or change the release whose rules the cluster follows
-    ///
-    /// A cluster that was upgraded from 0.2 keeps that release's rules where they conflict with later ones. A change lists
-    /// the differences first, and can be reverted.
-    Behavior(behavior::Arguments),
     /// Reset log time to the cluster time after an incorrect clock has advanced it
     ResetTime(reset_time::Arguments),
     /// Verify stored data and repair damaged entries (exit code 10 if damage remains)
@@ -154,7 +148,6 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Retire(arguments) => retire::retire(session, &arguments).await,
         Command::Resume(arguments) => retire::resume(session, &arguments).await,
         Command::Upgrade(arguments) => upgrade::run(session, arguments).await,
-        Command::Behavior(arguments) => behavior::run(session, &arguments).await,
         Command::Nodes(arguments) => nodes::run(session, &arguments).await,
         Command::Move(arguments) => move_partition::run(session, &arguments).await,
         Command::Moves(arguments) => moves::run(session, &arguments).await,

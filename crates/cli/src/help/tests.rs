@@ -77,7 +77,6 @@ const COMMANDS: &[(&str, &str)] = &[
     ("cluster upgrade status", ""),
     ("cluster upgrade hold", ""),
     ("cluster upgrade finalize", ""),
-    ("cluster behavior", "0.3"),
     ("cluster reset-time", ""),
     ("cluster scrub", ""),
     ("cluster recover", ""),

@@ -291,12 +291,6 @@ impl ClusterService for Node {
     async fn reset_log_time(&self, _: Request<v1::ResetLogTimeRequest>) -> Answer<v1::ResetLogTimeResponse> {
         Err(Status::unimplemented("not here"))
     }
-    async fn get_behavior(&self, _: Request<v1::GetBehaviorRequest>) -> Answer<v1::Behavior> {
-        Err(Status::unimplemented("not here"))
-    }
-    async fn update_behavior(&self, _: Request<v1::UpdateBehaviorRequest>) -> Answer<v1::Behavior> {
-        Err(Status::unimplemented("not here"))
-    }
     async fn update_features(&self, _: Request<v1::UpdateFeaturesRequest>) -> Answer<v1::Features> {
         Err(Status::unimplemented("not here"))
     }

@@ -7,7 +7,6 @@ use crate::errors::{Code, Error};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use flotilla_types::access::{Acl, AclChanges};
-use flotilla_types::behavior::Behavior;
 use flotilla_types::{FeatureLevel, Permission, Resource};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
@@ -70,9 +69,7 @@ async fn create(
     creations: &[AclCreation],
     level: FeatureLevel,
 ) -> Vec<Result<(), Error>> {
-    let behavior = call.service.broker.routes().behavior;
-    let parsed: Vec<Result<Acl, Error>> =
-        creations.iter().map(|creation| parse(creation, level, behavior)).collect();
+    let parsed: Vec<Result<Acl, Error>> = creations.iter().map(|creation| parse(creation, level)).collect();
     // Without the DENY, the other ACLs would allow more than the caller intends.
     let lacks_deny =
         creations.iter().zip(&parsed).any(|(creation, acl)| creation.permission_type == DENY && acl.is_err());
@@ -92,7 +89,7 @@ async fn create(
     results
 }
 
-fn parse(creation: &AclCreation, level: FeatureLevel, behavior: Behavior) -> Result<Acl, Error> {
+fn parse(creation: &AclCreation, level: FeatureLevel) -> Result<Acl, Error> {
     let host = creation.host.as_str();
     if host != WILDCARD {
         return Err(invalid(format!(
@@ -107,5 +104,5 @@ fn parse(creation: &AclCreation, level: FeatureLevel, behavior: Behavior) -> Res
         operation: creation.operation,
         permission_type: creation.permission_type,
     };
-    binding.to_acl(level, behavior)
+    binding.to_acl(level)
 }

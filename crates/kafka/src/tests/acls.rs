@@ -7,7 +7,6 @@ use crate::acls::Binding;
 use flotilla_broker::admin::{ListAccess, Rule};
 use flotilla_broker::testing::{Node, administrator};
 use flotilla_types::FeatureLevel;
-use flotilla_types::behavior::{Behavior, Release};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
@@ -210,8 +209,7 @@ fn below_level_16_a_binding_is_stored_as_before() {
         let (name, principal) = ("kafka-cluster".to_owned(), "User:a".to_owned());
         let binding =
             Binding { resource_type: 4, name, pattern_type: 3, principal, operation, permission_type };
-        let stored =
-            binding.to_acl(FeatureLevel::V0_2, Behavior::of(Release::V0_2)).ok().map(|acl| acl.to_string());
+        let stored = binding.to_acl(FeatureLevel::V0_2).ok().map(|acl| acl.to_string());
         assert_eq!(stored.as_deref(), expected);
     }
 }

@@ -4702,43 +4702,6 @@ pub mod features {
         }
     }
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetBehaviorRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UpdateBehaviorRequest {
-    /// One of Behavior.releases.
-    #[prost(string, tag = "1")]
-    pub release: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Behavior {
-    /// The release whose rules the cluster follows, such as "0.3".
-    #[prost(string, tag = "1")]
-    pub release: ::prost::alloc::string::String,
-    /// The releases that it can follow, oldest first.
-    #[prost(string, repeated, tag = "2")]
-    pub releases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(message, repeated, tag = "3")]
-    pub differences: ::prost::alloc::vec::Vec<behavior::Difference>,
-}
-/// Nested message and enum types in `Behavior`.
-pub mod behavior {
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct Difference {
-        /// A stable identifier.
-        #[prost(string, tag = "1")]
-        pub name: ::prost::alloc::string::String,
-        /// A human-readable description of the situation.
-        #[prost(string, tag = "2")]
-        pub subject: ::prost::alloc::string::String,
-        /// What happens in that situation, by release.
-        #[prost(map = "string, string", tag = "3")]
-        pub rules: ::std::collections::HashMap<
-            ::prost::alloc::string::String,
-            ::prost::alloc::string::String,
-        >,
-    }
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScrubRequest {
     /// If empty, all topics, the coordinators and the controller are scrubbed.
@@ -5538,51 +5501,6 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "UpdateFeatures"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the release whose rules the cluster follows where releases differ.
-        pub async fn get_behavior(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetBehaviorRequest>,
-        ) -> std::result::Result<tonic::Response<super::Behavior>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Cluster/GetBehavior",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Cluster", "GetBehavior"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Selects that release. Idempotent. Requires feature level 17. Fails with INVALID_ARGUMENT if the
-        /// dead letters of a queue group would lose their copies.
-        pub async fn update_behavior(
-            &mut self,
-            request: impl tonic::IntoRequest<super::UpdateBehaviorRequest>,
-        ) -> std::result::Result<tonic::Response<super::Behavior>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Cluster/UpdateBehavior",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Cluster", "UpdateBehavior"));
-            self.inner.unary(req, path, codec).await
-        }
         /// Resets log time that an incorrect clock has advanced to the cluster time. Idempotent. Requires
         /// feature level 2.
         pub async fn reset_log_time(
@@ -6134,17 +6052,6 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::UpdateFeaturesRequest>,
         ) -> std::result::Result<tonic::Response<super::Features>, tonic::Status>;
-        /// Returns the release whose rules the cluster follows where releases differ.
-        async fn get_behavior(
-            &self,
-            request: tonic::Request<super::GetBehaviorRequest>,
-        ) -> std::result::Result<tonic::Response<super::Behavior>, tonic::Status>;
-        /// Selects that release. Idempotent. Requires feature level 17. Fails with INVALID_ARGUMENT if the
-        /// dead letters of a queue group would lose their copies.
-        async fn update_behavior(
-            &self,
-            request: tonic::Request<super::UpdateBehaviorRequest>,
-        ) -> std::result::Result<tonic::Response<super::Behavior>, tonic::Status>;
         /// Resets log time that an incorrect clock has advanced to the cluster time. Idempotent. Requires
         /// feature level 2.
         async fn reset_log_time(
@@ -7217,96 +7124,6 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateFeaturesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Cluster/GetBehavior" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetBehaviorSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<super::GetBehaviorRequest>
-                    for GetBehaviorSvc<T> {
-                        type Response = super::Behavior;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetBehaviorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::get_behavior(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetBehaviorSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Cluster/UpdateBehavior" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateBehaviorSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<super::UpdateBehaviorRequest>
-                    for UpdateBehaviorSvc<T> {
-                        type Response = super::Behavior;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateBehaviorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::update_behavior(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateBehaviorSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -9413,8 +9230,7 @@ pub mod settle_request {
         #[prost(enumeration = "Outcome", tag = "2")]
         pub outcome: i32,
         /// For RETRY, overrides the backoff. For EXTEND, the new lease duration. A RELEASE with a delay
-        /// snoozes the record: it never uses an attempt, however often it is repeated, unless the
-        /// cluster has the behavior of release 0.2.
+        /// snoozes the record: it never uses an attempt, however often it is repeated.
         #[prost(message, optional, tag = "3")]
         pub delay: ::core::option::Option<::prost_types::Duration>,
         /// The failure reason, which is stored with the dead letter.
@@ -13994,8 +13810,7 @@ pub mod messaging_client {
         /// Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
         /// commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
         /// and ends the stream. If the stream fails with UNAVAILABLE, RESOURCE_EXHAUSTED or a proxy's
-        /// CANCELLED, open another one. An idle stream receives an empty response every 15 seconds,
-        /// unless the cluster has the behavior of release 0.2.
+        /// CANCELLED, open another one. An idle stream receives an empty response every 15 seconds.
         pub async fn subscribe(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SubscribeRequest>,
@@ -14061,8 +13876,7 @@ pub mod messaging_server {
         /// Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
         /// commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
         /// and ends the stream. If the stream fails with UNAVAILABLE, RESOURCE_EXHAUSTED or a proxy's
-        /// CANCELLED, open another one. An idle stream receives an empty response every 15 seconds,
-        /// unless the cluster has the behavior of release 0.2.
+        /// CANCELLED, open another one. An idle stream receives an empty response every 15 seconds.
         async fn subscribe(
             &self,
             request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,

@@ -238,26 +238,6 @@ impl Cluster for Api {
         self.calls.unary("UpdateFeatures", &context, Changes::State, work).await
     }
 
-    async fn get_behavior(
-        &self,
-        request: Request<v1::GetBehaviorRequest>,
-    ) -> Result<Response<v1::Behavior>, Status> {
-        let context = self.calls.context(&request);
-        let work = async { self.broker.get_behavior(&context).await.map(features::behavior_to_wire) };
-        self.calls.unary("GetBehavior", &context, Changes::Nothing, work).await
-    }
-
-    async fn update_behavior(
-        &self,
-        request: Request<v1::UpdateBehaviorRequest>,
-    ) -> Result<Response<v1::Behavior>, Status> {
-        let (context, release) = self.calls.accept("UpdateBehavior", request, features::release_from_wire)?;
-        let work = async {
-            self.broker.set_behavior(&context, release).await.map(|()| features::behavior_to_wire(release))
-        };
-        self.calls.unary("UpdateBehavior", &context, Changes::State, work).await
-    }
-
     async fn reset_log_time(
         &self,
         request: Request<v1::ResetLogTimeRequest>,

@@ -1,4 +1,4 @@
-//! Conversions for the calls of `Cluster` that concern its feature level and its behavior.
+//! Conversions for the calls of `Cluster` that concern its feature level.
 
 use flotilla_broker::membership::{FeatureUpdate, Features, UpgradeState};
 use flotilla_proto::convert::{self, Invalid};
@@ -6,24 +6,6 @@ use flotilla_proto::v1;
 use flotilla_proto::v1::features::State;
 use flotilla_proto::v1::update_features_request::Action;
 use flotilla_types::NodeSupport;
-use flotilla_types::behavior::{Behavior, Release};
-
-pub(super) fn release_from_wire(wire: v1::UpdateBehaviorRequest) -> Result<Release, Invalid> {
-    wire.release.parse().map_err(|why: String| Invalid::new("release", why))
-}
-
-pub(super) fn behavior_to_wire(release: Release) -> v1::Behavior {
-    let differences = Behavior::DIFFERENCES.iter().map(|difference| v1::behavior::Difference {
-        name: difference.name.to_owned(),
-        subject: difference.subject.to_owned(),
-        rules: Release::ALL.iter().map(|of| (of.to_string(), difference.rule(*of).to_owned())).collect(),
-    });
-    v1::Behavior {
-        release: release.to_string(),
-        releases: Release::ALL.iter().map(Release::to_string).collect(),
-        differences: differences.collect(),
-    }
-}
 
 pub(super) fn update_from_wire(wire: v1::UpdateFeaturesRequest) -> Result<FeatureUpdate, Invalid> {
     const WITHOUT: &str = "without_node_ids";

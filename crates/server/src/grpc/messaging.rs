@@ -71,7 +71,7 @@ impl Messaging for Api {
                 &context,
                 std::sync::Arc::clone(&api.broker).subscribe(&context, subscribe, acks.boxed()).await,
             )?;
-            Ok(with_keepalives(updates, api.broker.watch_routes()).map(move |update| {
+            Ok(with_keepalives(updates).map(move |update| {
                 update.map(update_to_wire).map_err(|failure| api.calls.refuse(CALL, &context, &failure))
             }))
         };
@@ -235,7 +235,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_idle_subscription_receives_empty_responses_until_it_ends() {
         let (sender, updates) = tokio::sync::mpsc::channel(1);
-        let mut responses = with_keepalives(updates, tokio::sync::watch::channel(Default::default()).1);
+        let mut responses = with_keepalives(updates);
         let next = tokio::time::timeout(Duration::from_secs(30), responses.next()).await;
         assert_eq!(update_to_wire(next.unwrap().unwrap().unwrap()), v1::SubscribeResponse::default());
         drop(sender);

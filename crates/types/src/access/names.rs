@@ -161,7 +161,7 @@ impl AclOperations {
     pub const ALL: Self = Self((1 << TABLE.len()) - 1);
     /// The operations of [`Operation`].
     pub const NATIVE: Self = Self((1 << LEGACY_START) - 1);
-    /// The operations without a native equivalent that Kafka's tools store under the behavior of release 0.2.
+    /// The operations without a native equivalent that Kafka's tools store below feature level 16.
     pub const LEGACY: Self = Self((1 << KAFKA_START) - 1).without(Self::NATIVE);
     /// The operations with Kafka's meaning. They require feature level 16.
     pub const KAFKA: Self = Self::ALL.without(Self::NATIVE).without(Self::LEGACY);

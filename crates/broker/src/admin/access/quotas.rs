@@ -21,10 +21,6 @@ impl Admin {
             Err(failure) if self.routes().level < FeatureLevel::V0_3 => {
                 older_request(change).ok_or_else(|| Error::remote(failure))?
             }
-            // Only Kafka's tools keep a rate.
-            _ if change.kept.contains(&true) && !self.behavior().inherited_quota_rates => {
-                older_request(change.clone()).unwrap_or(Change::Quota(change))
-            }
             _ => Change::Quota(change),
         };
         if validate_only { Ok(()) } else { self.change_access(request).await.map(drop) }

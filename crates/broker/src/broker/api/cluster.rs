@@ -19,9 +19,8 @@ use crate::membership::{
 use crate::recovery::RecoveryPlan;
 use crate::telemetry::events::{Event, kind};
 use crate::telemetry::metrics;
-use flotilla_types::behavior::{Behavior, Release};
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, NodeId, PartitionId, Permission, Resource, ShardId, TopicId, TopicName};
+use flotilla_types::{NodeId, PartitionId, Permission, Resource, ShardId, TopicId, TopicName};
 use futures::StreamExt;
 use futures::stream::{BoxStream, unfold};
 use std::collections::{BTreeMap, BTreeSet};
@@ -179,31 +178,6 @@ impl Broker {
         update: FeatureUpdate,
     ) -> Result<Features, admin::Error> {
         self.membership.update_features(context, update).await
-    }
-
-    /// The release whose rules the cluster follows.
-    #[gate(needs = [cluster(Permission::Describe)])]
-    pub async fn get_behavior(&self, context: &Context) -> Result<Release, admin::Error> {
-        self.core.freshen().await?;
-        Ok(self.core.behavior().release)
-    }
-
-    /// Makes the cluster follow the rules of a release. They include rules of access control, so it requires `admin`.
-    #[gate(needs = [cluster(Permission::Admin)], audit, about = release,
-        old = Fields::new().with("release", self.core.behavior().release.name()),
-        new = Fields::new().with("release", release.name()))]
-    pub async fn set_behavior(&self, context: &Context, release: Release) -> Result<(), admin::Error> {
-        self.core.freshen().await?;
-        let current = self.core.behavior();
-        if current.release == release {
-            return Ok(());
-        }
-        self.core.require_level(FeatureLevel::V0_4).map_err(admin::Error::remote)?;
-        if Behavior::of(release).protected_dead_letters && !current.protected_dead_letters {
-            let prepared = self.queues.label_dead_letter_topics().await;
-            prepared.map_err(|error| admin::Error::remote(error.describe()))?;
-        }
-        self.membership.set_behavior(release).await
     }
 
     /// Creates a topic, and waits for a limited time until its partitions have leaders and accept records.

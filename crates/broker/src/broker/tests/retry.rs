@@ -190,7 +190,6 @@ async fn every_request_follows_its_retry_rule() {
     table.row(admin, sample::<admin::access::Change>(), &CONTROLLER_WRITE).await;
     table.row(schemas, sample::<schemas::UpdateSubject>(), &CONTROLLER_WRITE).await;
     table.row(schemas, sample::<schemas::DeleteVersions>(), &CONTROLLER_WRITE).await;
-    table.row(membership, sample::<membership::upgrade::behavior::SetBehavior>(), &CONTROLLER_WRITE).await;
     table.row(membership, sample::<membership::FeatureUpdate>(), &CONTROLLER_WRITE).await;
     table.row(membership, sample::<membership::moves::MoveReplicas>(), &CONTROLLER_WRITE).await;
     table.row(membership, sample::<membership::moves::ReportMembership>(), &CONTROLLER_WRITE).await;

@@ -204,7 +204,6 @@ impl Samples {
         self.add("Prefer", membership::leaders::PreferLeader { shard: of(1024), leader: of(2) }, &done);
         self.add("UpdateFeatures.Hold", membership::FeatureUpdate::Hold, &done);
         self.add("UpdateFeatures.Finalize", membership::FeatureUpdate::Finalize { without: of([3]) }, &done);
-        self.add("SetBehavior", membership::upgrade::behavior::SetBehavior { release: of("V0_2") }, &done);
         self.add("Clock", admin::clocks::ReadClock, json!({"system": 1001, "verified": 1002}));
         self.add("ResetLogTime", admin::log_time::ResetLogTime { validate_only: true }, [(1024, 60_000)]);
         self.add("MoveReplicas", membership::moves::MoveReplicas { shard: of(1024), to: of([4, 1]) }, &done);

@@ -57,8 +57,6 @@ pub(crate) struct Policy {
     pub moves_max: usize,
     /// Whether preferred leaders may change. Otherwise they are an operator's choice.
     pub spreads_leaders: bool,
-    /// Whether a pinned shard leaves a node that is down.
-    pub overrides_pins: bool,
 }
 
 impl Policy {
@@ -191,8 +189,7 @@ impl<'a> Balancer<'a> {
             };
             let is_replaced = |node: &NodeId| down.contains(node) && (!shard.is_moving || is_stuck(node));
             let Some(from) = shard.target.iter().copied().find(is_replaced) else { continue };
-            if (self.policy.overrides_pins || !shard.is_pinned)
-                && self.layout.has_majority(shard)
+            if self.layout.has_majority(shard)
                 && let Some(to) = self.destination(id, from, |to| self.fits(id, to, self.urgent_percent()))
             {
                 self.replace(id, from, to, MoveReason::NodeDown);

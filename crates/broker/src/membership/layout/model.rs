@@ -69,7 +69,6 @@ impl PlacementModel {
 
     fn round(&mut self, moves_max: usize) -> Vec<PlannedMove> {
         let policy = Policy {
-            overrides_pins: true,
             node_down_after: NODE_DOWN_AFTER,
             disk_percent: 80,
             repairs_max: moves_max,

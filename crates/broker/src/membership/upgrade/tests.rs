@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::health::Status;
-use crate::testing::{Cluster, administrator, context};
+use crate::testing::{Cluster, context};
 use flotilla_types::{LevelRange, NodeSupport, Reason};
 use tokio::time::sleep;
 
@@ -82,7 +82,7 @@ async fn a_new_cluster_does_not_wait_for_a_missing_node() {
     let mut cluster = start(&[Some(NEW), Some(NEW), None]).await;
     assert_eq!(levels(&cluster), [LATEST; 2]);
     assert!(cluster.brokers().all(|broker| !broker.is_initializing_level()));
-    assert_eq!(behavior(&cluster).await, Release::V0_3);
+    assert!(cluster.brokers().all(|broker| !broker.routes().has_unlabeled_letters));
 
     cluster.restart(NODES[2], OLD).await;
     sleep(DELAY / 4).await;
@@ -90,46 +90,6 @@ async fn a_new_cluster_does_not_wait_for_a_missing_node() {
     assert_eq!(detail, format!("feature level {LATEST}; node 3 is refused until it is upgraded"));
     cluster.restart(NODES[2], NEW).await;
     cluster.until("node 3 has the level", |cluster| levels(cluster) == [LATEST; 3]).await;
-}
-
-async fn behavior(cluster: &Cluster) -> Release {
-    cluster.broker(NODES[0]).get_behavior(&context()).await.unwrap()
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_upgrade_keeps_the_behavior_until_it_is_changed() {
-    let [v0_2, v0_3] = [FeatureLevel::V0_2, FeatureLevel::V0_3].map(LevelRange::up_to);
-    // The builds that all nodes run in turn, whether the level rises on request, and the behavior throughout.
-    for (builds, is_requested, kept) in [
-        (&[OLD, NEW][..], true, Release::V0_2),
-        (&[v0_2, NEW], true, Release::V0_2),
-        (&[v0_2, NEW], false, Release::V0_2),
-        (&[v0_2, v0_3, NEW], true, Release::V0_2),
-        (&[v0_3, NEW], false, Release::V0_3),
-    ] {
-        let mut cluster = start(&[Some(builds[0]); 3]).await;
-        let other = Release::ALL.iter().copied().find(|release| *release != kept).unwrap();
-        for build in &builds[1..] {
-            for node in NODES {
-                cluster.restart(node, *build).await;
-                controller_leader(&cluster).await;
-            }
-            sleep(DELAY / 4).await;
-            assert_eq!(behavior(&cluster).await, kept, "{builds:?}");
-            let refused = cluster.broker(NODES[0]).set_behavior(&administrator(), other).await.unwrap_err();
-            assert_eq!(refused.describe().reason, Reason::UnsupportedVersion, "{refused}");
-            if is_requested {
-                update(&cluster, NODES[0], finalize(&[])).await.unwrap();
-            }
-            cluster.until("the new level", |cluster| levels(cluster) == [build.max; 3]).await;
-            assert_eq!(behavior(&cluster).await, kept, "{builds:?}");
-        }
-        sleep(DELAY).await;
-        for release in [other, kept, other] {
-            cluster.broker(NODES[1]).set_behavior(&administrator(), release).await.unwrap();
-            assert!(cluster.brokers().all(|broker| broker.routes().behavior.release == release));
-        }
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -42,10 +42,9 @@ pub(crate) fn warnings<'a>(
         let name = topic_of(policy, &source.name, group);
         let letters = facts(&name);
         if let Some(why) = withheld(routes, (&source, group), &name, letters.clone()) {
-            let when = if routes.behavior.protected_dead_letters { "" } else { "with behavior 0.3, " };
             warnings.push(about(
                 &source.name,
-                format!("{when}dead letters of group {group} have no copy and no reason, because {why}"),
+                format!("dead letters of group {group} have no copy and no reason, because {why}"),
             ));
         }
         if let Some(letters) = letters {

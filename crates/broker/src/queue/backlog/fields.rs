@@ -10,7 +10,6 @@ use flotilla_machine::queue::parked::Fields;
 use flotilla_types::trace::Carried;
 use flotilla_types::{Offset, PartitionId, record};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The priority of a record without a valid one.
@@ -25,8 +24,6 @@ const AHEAD_MAX_MS: i64 = 10_000;
 pub(super) struct Deriver {
     pub settings: Settings,
     is_ranked: bool,
-    /// Otherwise, a priority out of range is invalid.
-    clamps: bool,
     partition: PartitionId,
     pub layout: u32,
 }
@@ -45,7 +42,6 @@ impl QueuePartition {
         Deriver {
             settings: table.settings().clone(),
             is_ranked: table.is_ranked(),
-            clamps: self.clamps_priorities.load(Ordering::Relaxed),
             partition: self.place.partition,
             layout: self.backlog.lock().layout,
         }
@@ -57,12 +53,14 @@ impl QueuePartition {
         let is_ahead = self.log_time_ahead(self.now()) > AHEAD_MAX_MS;
         let table = self.table.lock();
         let Settings { filter, priority_by, fair_by, .. } = table.settings();
-        let clamps = priority_by.is_some() && self.clamps_priorities.load(Ordering::Relaxed);
+        // Redundant, but part of the hash that stored jobs have.
+        let has_priority = priority_by.is_some();
         let [priority_by, fair_by] =
             [priority_by, fair_by].map(|of| of.as_ref().map(ToString::to_string).unwrap_or_default());
         let (by_key, filter) = (table.policy().order_by_key, filter.as_deref().unwrap_or_default());
         Ok(xxh3_64(
-            format!("{by_key} {clamps} {shift} {is_ahead}\0{priority_by}\0{fair_by}\0{filter}").as_bytes(),
+            format!("{by_key} {has_priority} {shift} {is_ahead}\0{priority_by}\0{fair_by}\0{filter}")
+                .as_bytes(),
         ) as u32)
     }
 
@@ -123,7 +121,6 @@ impl Deriver {
         let priority = self.settings.priority_by.as_ref().and_then(|selector| selector.find(record));
         let tenant = self.settings.fair_by.as_ref().and_then(|selector| selector.find(record));
         let priority = priority.and_then(|text| std::str::from_utf8(text).ok()?.trim().parse::<i128>().ok());
-        let priority = priority.filter(|number| self.clamps || (0..=PRIORITY_MAX.into()).contains(number));
         let priority = priority.map_or(DEFAULT_PRIORITY, |number| number.clamp(0, PRIORITY_MAX.into()) as u8);
         (priority, tenant.map_or(0, xxh3_64))
     }

@@ -1,6 +1,6 @@
 //! Creates dead-letter topics, and gives them the rules that they [inherit] from their sources.
 
-use super::inherit::{Facts, Labeling, Rules, Withheld, inherit, withheld};
+use super::inherit::{Facts, Labeling, Rules, Withheld, inherit};
 use crate::admin::{CreateTopic, UpdateTopic};
 use crate::context::Context;
 use crate::forward::RequestError;
@@ -12,32 +12,38 @@ use crate::routes::{RouteError, TopicRoute};
 use flotilla_machine::queue::Policy;
 use flotilla_types::error::Describe;
 use flotilla_types::topic::{Retention, TopicSettings};
-use flotilla_types::{Failure, GroupId, Reason, ShardId, TopicName};
+use flotilla_types::{Failure, FeatureLevel, GroupId, Reason, ShardId, TopicName};
 
 /// A topic may need a creation, an update and a final check.
 const PREPARE_ATTEMPTS: usize = 3;
 
 impl QueueManager {
-    /// Prepares a cluster with the behavior of release 0.2 for protected dead letters. It labels their topics, and fails
-    /// if a group would lose its copies.
+    /// Labels the dead-letter topics of existing groups once, if they have stored copies without labels. It waits for feature
+    /// level 18, so that a rollback finds the cluster as it was.
     #[crate::boxed]
-    pub(crate) async fn label_dead_letter_topics(&self) -> Result<(), Error> {
-        if !self.has_queue_records() {
-            return Err(Error::Unavailable("the upgrade of the queue groups has not finished".to_owned()));
+    pub(in crate::queue) async fn label_dead_letter_topics(&self) -> Result<(), Error> {
+        let is_due = self.has_level(FeatureLevel::V0_5) && self.has_queue_records();
+        if !is_due || !self.routes().has_unlabeled_letters {
+            return Ok(());
         }
+        let mut without_copies = Vec::new();
         for (group, record) in self.read_controller(|state| state.queue_groups().all().clone())? {
             let policy = &record.definition.policy;
             for topic in self.topics_of(&record).iter().filter(|_| record.definition.stores_dead_letters()) {
-                let exists = self.routes().topics.get(&topic_of(policy, topic, &group)).is_some();
-                if exists || self.withheld_if_protected(topic, &group, policy).is_some() {
-                    self.prepare_destination(topic, &group, policy, Labeling::IfHarmless).await?;
-                }
-                if let Some(why) = self.withheld_if_protected(topic, &group, policy) {
-                    let message = format!("dead letters of group {group} would have no copy, because {why}");
-                    return Err(Error::remote(Failure::new(Reason::InvalidArgument, message)));
+                let (routes, name) = (self.routes(), topic_of(policy, topic, &group));
+                let Some(source) = Facts::of(&routes, topic) else { continue };
+                if routes.topics.get(&name).is_some()
+                    || inherit(&routes, (&source, &group), &name, None, Labeling::Required).is_err()
+                {
+                    let (_, why) = self.destination(topic, &group, policy).await?;
+                    without_copies.extend(why.map(|why| (group.clone(), why)));
                 }
             }
         }
+        for (group, why) in without_copies {
+            tracing::warn!(%group, %why, "dead letters of this group no longer have a copy");
+        }
+        self.command(self.read_controller(|state| state.mark_letters(true))?).await?;
         Ok(())
     }
 
@@ -60,12 +66,6 @@ impl QueueManager {
         Ok(())
     }
 
-    fn withheld_if_protected(&self, topic: &TopicName, group: &GroupId, policy: &Policy) -> Option<Withheld> {
-        let (routes, name) = (self.routes(), topic_of(policy, topic, group));
-        let source = Facts::of(&routes, topic)?;
-        withheld(&routes, (&source, group), &name, Facts::of(&routes, &name))
-    }
-
     /// The partition that stores the group's dead letters, and why it may not store copies. Creates the topic if it does not
     /// exist, and gives it the rules of the source.
     pub(super) async fn destination(
@@ -74,9 +74,10 @@ impl QueueManager {
         group: &GroupId,
         policy: &Policy,
     ) -> Result<(ShardId, Option<Withheld>), Error> {
-        let is_protected = self.behavior().protected_dead_letters;
-        let labeling = if is_protected { Labeling::Required } else { Labeling::DefaultNames };
-        self.prepare_destination(topic, group, policy, labeling).await
+        if self.routes().has_unlabeled_letters {
+            self.prepare_destination(topic, group, policy, Labeling::IfHarmless).await?;
+        }
+        self.prepare_destination(topic, group, policy, Labeling::Required).await
     }
 
     async fn prepare_destination(

@@ -72,10 +72,8 @@ pub(crate) enum Withheld {
 pub(crate) enum Labeling {
     /// Those of all its sources, or else it stores no copies.
     Required,
-    /// Those that remove no reader. This prepares for `Required`.
+    /// Those that remove no reader. This precedes `Required` in a cluster that has stored copies without labels.
     IfHarmless,
-    /// None, unless it has the default name, as in release 0.2. A label would lock out the readers that are added later.
-    DefaultNames,
 }
 
 /// The rules with which the topic `name` can store a group's dead letters. `existing` is that topic.
@@ -117,18 +115,15 @@ pub(crate) fn inherit(
         missing.remove(known);
     }
     for added in missing {
-        // Where copies are stored anyway, a label takes nothing from a reader whose ACL bypasses it.
+        // Where copies were stored anyway, a label takes nothing from a reader whose ACL bypasses it.
         let is_unaffected = |principal: &str| !is_enforced && bypasses_label(routes, principal, to, added);
         let is_harmless =
             is_dedicated || additional_readers(routes, to, added).into_iter().all(is_unaffected);
         if is_enforced && !is_harmless {
             return Err(readers(added, unused_label(&labels)));
         }
-        if is_harmless && labeling != Labeling::DefaultNames {
+        if is_harmless || is_default {
             add_source(&mut labels, added);
-        } else if is_default {
-            // Release 0.2 cannot read a shared label.
-            labels.insert(unused_label(&labels), added.to_owned());
         }
     }
     if labels.len() > LABELS_MAX {
@@ -140,14 +135,15 @@ pub(crate) fn inherit(
     Ok(Rules { labels, is_archived })
 }
 
-/// Why a topic would store no copies under behavior 0.3, with the labels that the change to that behavior adds.
+/// Why a topic would store no copies of the next dead letters.
 pub(crate) fn withheld(
     routes: &Routes,
     of: (&Facts, &GroupId),
     name: &TopicName,
     mut existing: Option<Facts>,
 ) -> Option<Withheld> {
-    if let Some(topic) = existing.as_mut().filter(|_| !routes.behavior.protected_dead_letters) {
+    if routes.has_unlabeled_letters {
+        let topic = existing.as_mut()?;
         topic.labels = inherit(routes, of, name, Some(topic), Labeling::IfHarmless).ok()?.labels;
     }
     inherit(routes, of, name, existing.as_ref(), Labeling::Required).err()

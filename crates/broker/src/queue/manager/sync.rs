@@ -79,7 +79,7 @@ impl QueueManager {
         }
     }
 
-    /// On the controller's leader, completes the migration and interrupted deletions.
+    /// On the controller's leader, completes the migrations and interrupted deletions.
     pub(in crate::queue) async fn run_registry(&self) {
         let mut completed = None;
         loop {
@@ -97,7 +97,7 @@ impl QueueManager {
             for group in detaching.unwrap_or_default() {
                 result = result.and(self.finish_detach(&group).await);
             }
-            match result {
+            match result.and(self.label_dead_letter_topics().await) {
                 Ok(()) => completed = version,
                 Err(error) => tracing::debug!(%error, "cannot complete the records of queue groups yet"),
             }

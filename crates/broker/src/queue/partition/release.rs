@@ -18,17 +18,16 @@ impl QueuePartition {
     /// Counts that a worker returns a record without a result, and decides how that delivery ends. `delay_ms` is the delay
     /// that the worker requests.
     pub(in crate::queue) fn release(&self, (offset, since): (Offset, LogIndex), delay_ms: u64) -> End {
-        if delay_ms > 0 && self.env.core.behavior().unlimited_snoozes {
+        if delay_ms > 0 {
             return End::Released { delay_ms };
         }
         let mut table = self.table.lock();
         let releases = table.count_release(offset, since);
-        let delay_ms = match releases
-            .saturating_sub(table.settings().immediate_releases.unwrap_or(IMMEDIATE_MAX))
-        {
-            0 => delay_ms,
-            further => delay_ms.max(table.policy().backoff.delay_ms(further, self.env.core.random.bits())),
-        };
+        let delay_ms =
+            match releases.saturating_sub(table.settings().immediate_releases.unwrap_or(IMMEDIATE_MAX)) {
+                0 => 0,
+                further => table.policy().backoff.delay_ms(further, self.env.core.random.bits()),
+            };
         if releases <= table.settings().max_releases.unwrap_or(RELEASES_MAX) {
             return End::Released { delay_ms };
         }

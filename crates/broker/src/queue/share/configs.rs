@@ -212,9 +212,9 @@ pub(super) async fn stored(core: &Core, group: &GroupId) -> Result<Values, Error
     Ok(core.read_controller(|state| state.group_configs().get(group).cloned().unwrap_or_default())?)
 }
 
-/// The definition of a group that a Kafka client creates.
+/// The definition of a group that a Kafka client creates. Kafka's defaults require feature level 16.
 pub(super) fn defaults(core: &Core) -> Definition {
-    if core.behavior().kafka_share_defaults { kafka_defaults() } else { Definition::default() }
+    if core.routes().level >= FeatureLevel::V0_3 { kafka_defaults() } else { Definition::default() }
 }
 
 /// As in Kafka, the group has no effect on its topics, and no backoff.

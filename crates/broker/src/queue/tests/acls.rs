@@ -169,28 +169,69 @@ async fn a_deny_on_the_source_also_denies_its_dead_letters() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn during_an_upgrade_an_unprotected_dead_letter_keeps_its_copy_and_causes_a_warning() {
+async fn an_upgrade_labels_the_dead_letter_topics_that_stored_copies_without_labels() {
+    use flotilla_machine::controller::Command;
     use flotilla_types::{FeatureLevel, LevelRange, NodeId};
-    let cluster =
-        crate::testing::Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::V0_2))], |_| ()).await;
-    let broker = cluster.broker(NodeId(1));
-    until("level 15", async || broker.has_level(FeatureLevel::V0_2)).await;
-    for name in ["orders", "failed"] {
-        broker.create_topic(&context(), create(name)).await.unwrap();
+    let (v0_2, v0_4) = (FeatureLevel::V0_2, FeatureLevel::V0_4);
+    // The old level, the behaviors that 0.4.0 selected, what a reader of only the dead letters may read, and whether they have
+    // copies after the upgrade.
+    let cases = [
+        (v0_2, &[][..], "topic:failed", true),
+        (v0_2, &[], "topic:fail*", false),
+        (v0_4, &["0.2"], "topic:failed", true),
+        (v0_4, &["0.2"], "topic:fail*", false),
+        (v0_4, &["0.2", "0.3"], "topic:failed", false),
+        (v0_4, &[], "topic:failed", false),
+    ];
+    for ((level, selections, resource, has_copy), is_finalized) in
+        cases.into_iter().flat_map(|case| [(case, false), (case, true)])
+    {
+        let case = format!("level {level}, {selections:?}, {resource}, finalized {is_finalized}");
+        let mut cluster =
+            crate::testing::Cluster::start_builds(&[Some(LevelRange::up_to(level))], |config| {
+                config.finalize_delay = Duration::ZERO;
+            })
+            .await;
+        let old = Arc::clone(cluster.broker(NodeId(1)));
+        until("the old level", async || old.has_level(level)).await;
+        for name in ["orders", "failed"] {
+            old.create_topic(&context(), create(name)).await.unwrap();
+        }
+        for (level, release) in (1..).zip(selections) {
+            old.core
+                .command(Command::SetFeature { name: format!("behavior.{release}"), level })
+                .await
+                .unwrap();
+        }
+        let (resource, operations) = (resource.parse().unwrap(), "read".parse().unwrap());
+        old.grant(&administrator(), Rule { principal: "alerts".to_owned(), resource, operations })
+            .await
+            .unwrap();
+        let policy = Policy { dead_letter_topic: TopicName::new("failed").ok(), ..Policy::default() };
+        configure(&old, policy).await;
+        drop(old);
+        if is_finalized {
+            cluster.restart(NodeId(1), LevelRange::SUPPORTED).await;
+            let is_done = |broker: &Arc<Broker>| {
+                broker.routes().level == FeatureLevel::LATEST && !broker.routes().has_unlabeled_letters
+            };
+            cluster.until("the labels", |cluster| cluster.brokers().all(is_done)).await;
+            cluster.until("a ready node", |cluster| cluster.brokers().all(|broker| broker.is_ready())).await;
+        }
+
+        let broker = cluster.broker(NodeId(1));
+        let warnings = broker.get_queue_group(&context(), &group()).await.unwrap().unwrap().warnings;
+        let is_warned = warnings.iter().any(|warning| warning.message.contains("have no copy"));
+        assert_eq!(is_warned, !has_copy, "{case}: {warnings:?}");
+        let request = batch(&topic(), &["secret"], None);
+        let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
+        broker.produce(&context(), request, permit).await.await.unwrap();
+        assert_eq!(settle(broker, says(&take(broker, 1).await[0], Outcome::Reject)).await, None);
+        assert_eq!(until_letters(broker, 1).await[0].is_copy, has_copy, "{case}");
+        let reader = Context { principal: Principal::Named("alerts".into()), ..context() };
+        let read = broker.authorize(&reader, Permission::Read, flotilla_types::Resource::topic("failed"));
+        assert!(read.is_ok(), "{case}: the reader keeps its access");
     }
-    let (resource, operations) = ("topic:fail*".parse().unwrap(), "read".parse().unwrap());
-    broker
-        .grant(&administrator(), Rule { principal: "alerts".to_owned(), resource, operations })
-        .await
-        .unwrap();
-    configure(broker, Policy { dead_letter_topic: TopicName::new("failed").ok(), ..Policy::default() }).await;
-    let request = batch(&topic(), &["secret"], None);
-    let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
-    broker.produce(&context(), request, permit).await.await.unwrap();
-    assert_eq!(settle(broker, says(&take(broker, 1).await[0], Outcome::Reject)).await, None);
-    assert!(until_letters(broker, 1).await[0].is_copy);
-    let warnings = broker.get_queue_group(&context(), &group()).await.unwrap().unwrap().warnings;
-    assert!(warnings.iter().any(|warning| warning.message.starts_with("with behavior 0.3")), "{warnings:?}");
 }
 
 #[tokio::test(start_paused = true)]

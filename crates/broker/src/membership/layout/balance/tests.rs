@@ -13,7 +13,6 @@ const GIB: u64 = 1 << 30;
 const DISK: u64 = 1000 * GIB;
 const FIRST: ShardId = ShardId::FIRST_PARTITION;
 const POLICY: Policy = Policy {
-    overrides_pins: true,
     node_down_after: Duration::from_secs(900),
     disk_percent: 80,
     repairs_max: 256,

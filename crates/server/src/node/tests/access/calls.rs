@@ -226,13 +226,6 @@ fn cluster() -> Vec<Row> {
             Code::InvalidArgument,
         ),
         row("Cluster/GetArchiveStatus", v1::GetArchiveStatusRequest {}, &[("describe", "cluster")], Code::Ok),
-        row("Cluster/GetBehavior", v1::GetBehaviorRequest {}, &[("describe", "cluster")], Code::Ok),
-        row(
-            "Cluster/UpdateBehavior",
-            v1::UpdateBehaviorRequest { release: "0.3".into() },
-            &[("admin", "cluster")],
-            Code::Ok,
-        ),
         row("Cluster/GetFeatures", v1::GetFeaturesRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/GetHealth", v1::GetHealthRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/GetMetadata", metadata(), &[("describe", "topic:t")], Code::Ok),

@@ -1,7 +1,4 @@
-//! Programs written for each release keep working: one row for each rule that has changed between releases.
-//!
-//! A row runs the same program under the behavior of each release, and reports what the program observes. Rows with equal
-//! results have one rule for all releases.
+//! Default rules that programs rely on, across the protocols. Each row runs a program, and reports what it observes.
 
 use super::access::{connect_as, grant};
 use super::*;
@@ -17,7 +14,6 @@ use flotilla_broker::schedules::ScheduleSpec;
 use flotilla_broker::testing::{Cluster, administrator};
 use flotilla_testkit::until;
 use flotilla_types::access::AclChanges;
-use flotilla_types::behavior::{Behavior, Release};
 use flotilla_types::schedule::Recurrence;
 use flotilla_types::{Failure, GroupId, MemberId, NodeId, PartitionId, Principal};
 use futures::future::LocalBoxFuture;
@@ -32,76 +28,40 @@ const NODE_DOWN_AFTER: Duration = Duration::from_secs(20);
 type Program = for<'a> fn(&'a mut Site) -> LocalBoxFuture<'a, String>;
 
 macro_rules! rows {
-    ($($program:ident => $results:expr,)+) => {
-        &[$((stringify!($program), |site| $program(site).boxed_local(), $results),)+]
+    ($($program:ident => $result:expr,)+) => {
+        &[$((stringify!($program), |site| $program(site).boxed_local(), $result),)+]
     };
 }
 
-/// The results are in the order of [`Release::ALL`]. A row with different results has the name of its field in [`Behavior`].
-const ROWS: &[(&str, Program, [&str; 2])] = rows! {
-    kafka_share_defaults => ["copies [true]", "copies []"],
-    kafka_acl_operations => ["produce 0", "produce 29"],
-    inherited_quota_rates => ["fetch rate 0", "fetch rate 30"],
-    password_keeps_connections => ["sends false", "sends true"],
-    subscribe_keepalives => ["silent true", "silent false"],
-    subscribe_redelivery => ["deliveries [0, 1, 2], open true", "deliveries [0, 1, 2, 0], open true"],
-    unlimited_snoozes => ["dead after Some(21)", "dead after None"],
-    clamped_priorities => ["order [1, 0, 2, 3]", "order [2, 1, 3, 0]"],
-    protected_dead_letters => ["copies [true], readable true", "copies [false], readable true"],
-    pins_yield_to_failures => ["on node 4 true", "on node 4 false"],
-    follower_reads => ["replica -1", "replica 3"],
-    dead_letters_of_an_existing_group => ["copies [true], readable true"; 2],
-    stored_describe_configs => ["metadata 0"; 2],
-    added_partitions => ["partitions 4, stored 40"; 2],
-    full_table => ["created 1250, neighbor true"; 2],
-    producer_before_its_grant => ["init 0, produce 29, then 0"; 2],
-    two_racks => ["Healthy, warned true"; 2],
+const ROWS: &[(&str, Program, &str)] = rows! {
+    kafka_share_defaults => "copies []",
+    kafka_acl_operations => "produce 29",
+    inherited_quota_rates => "fetch rate 30",
+    password_keeps_connections => "sends true",
+    subscribe_keepalives => "silent false",
+    subscribe_redelivery => "deliveries [0, 1, 2, 0], open true",
+    unlimited_snoozes => "dead after None",
+    clamped_priorities => "order [2, 1, 3, 0]",
+    protected_dead_letters => "copies [false], readable true",
+    pins_yield_to_failures => "on node 4 false",
+    follower_reads => "replica 3",
+    stored_describe_configs => "metadata 0",
+    added_partitions => "partitions 4, stored 40",
+    full_table => "created 1250, neighbor true",
+    producer_before_its_grant => "init 0, produce 29, then 0",
+    two_racks => "Healthy, warned true",
 };
 
 #[tokio::test(start_paused = true)]
-async fn the_programs_of_each_release_work_under_its_behavior() {
-    let differing = ROWS.iter().filter(|(.., [old, new])| old != new).map(|(name, ..)| *name);
-    assert!(differing.eq(Behavior::DIFFERENCES.iter().map(|difference| difference.name)));
+async fn programs_observe_the_documented_defaults() {
     let mut wrong = Vec::new();
-    for (name, program, results) in ROWS {
-        for (release, expected) in Release::ALL.iter().zip(results) {
-            let mut site = Site::start(*release).await;
-            let found = program(&mut site).await;
-            wrong.extend((found != *expected).then(|| format!("{name} under {release}: {found}")));
-            site.cluster.ids().into_iter().for_each(|node| site.cluster.kill(node));
-        }
+    for (name, program, expected) in ROWS {
+        let mut site = Site::start().await;
+        let found = program(&mut site).await;
+        wrong.extend((found != *expected).then(|| format!("{name}: {found}")));
+        site.cluster.ids().into_iter().for_each(|node| site.cluster.kill(node));
     }
     assert_eq!(wrong, [""; 0]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_behavior_does_not_change_while_dead_letters_would_lose_their_copies() {
-    let site = Site::start(Release::V0_2).await;
-    site.queue_with_letters("topic:de*").await;
-    let refused = site.broker.set_behavior(&administrator(), Release::V0_3).await.unwrap_err().to_string();
-    assert!(refused.contains("group workers") && refused.contains("grant them read"), "{refused}");
-    assert_eq!(site.broker.routes().behavior.release, Release::V0_2);
-    grant(&site.broker, "support", "read", "topic:orders").await;
-    site.broker.set_behavior(&administrator(), Release::V0_3).await.unwrap();
-    assert_eq!(site.reject_and_read().await, "copies [true], readable true");
-}
-
-#[tokio::test(start_paused = true)]
-async fn under_behavior_0_2_a_reader_can_be_added_after_the_first_dead_letter() {
-    let site = Site::start(Release::V0_2).await;
-    site.queue_with_letters("topic:other").await;
-    site.reject().await;
-    grant(&site.broker, "support", "read", "topic:de*").await;
-    assert_eq!(site.reject_and_read().await, "copies [true, true], readable true");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_changed_behavior_ranks_the_waiting_jobs_again() {
-    let site = Site::start(Release::V0_2).await;
-    site.send_priorities(&["9", "5", "10"]).await;
-    assert_eq!(site.pull(1).await[0].offset.get(), 0);
-    site.broker.set_behavior(&administrator(), Release::V0_3).await.unwrap();
-    assert_eq!(site.pull(1).await[0].offset.get(), 2);
 }
 
 /// Four nodes in two racks. Node 1 leads the only partition of [`TOPIC`], and node 3 is its replica in the other rack.
@@ -128,7 +88,7 @@ fn record() -> NewRecord {
 }
 
 impl Site {
-    async fn start(release: Release) -> Self {
+    async fn start() -> Self {
         let mut config = Config { balance_moves: 0, balance_delay: SECOND, ..testing::config() };
         config.groups.coordinators = 1;
         (config.balancer.enabled, config.balancer.interval) = (true, 5 * SECOND);
@@ -136,7 +96,6 @@ impl Site {
         let cluster = Cluster::start_in_racks(4, &["a", "a", "b", "b"], config).await;
         cluster.until("ready nodes", |cluster| cluster.brokers().all(|broker| broker.is_ready())).await;
         let broker = Arc::clone(cluster.broker(NodeId(1)));
-        broker.set_behavior(&administrator(), release).await.unwrap();
         let service = futures::future::join_all(cluster.brokers().map(service)).await.remove(0);
         let create = CreateTopic { replication_factor: 3, ..testing::create(TOPIC) };
         testing::create_on(&broker, create, [1, 2, 3].map(NodeId).to_vec()).await;
@@ -212,7 +171,7 @@ impl Site {
             limits: ReadLimits::default(),
         };
         let updates = Arc::clone(&self.broker).subscribe(&administrator(), request, acks).await.unwrap();
-        with_keepalives(updates, self.broker.watch_routes())
+        with_keepalives(updates)
     }
 }
 
@@ -304,15 +263,6 @@ async fn follower_reads(site: &mut Site) -> String {
     format!("replica {}", partitions[0].preferred_read_replica.0)
 }
 
-/// The group is from release 0.2, and has no dead letter when the behavior changes.
-async fn dead_letters_of_an_existing_group(site: &mut Site) -> String {
-    let release = site.broker.routes().behavior.release;
-    site.broker.set_behavior(&administrator(), Release::V0_2).await.unwrap();
-    site.queue_with_letters("topic:dead").await;
-    site.broker.set_behavior(&administrator(), release).await.unwrap();
-    site.reject_and_read().await
-}
-
 async fn stored_describe_configs(site: &mut Site) -> String {
     let stored = AclChanges::adding(vec!["app legacy:describe_configs topic:orders".parse().unwrap()]);
     site.broker.change_acls(&administrator(), stored).await.unwrap();
@@ -366,7 +316,7 @@ async fn added_partitions(site: &mut Site) -> String {
     format!("partitions {}, stored {}", site.broker.routes().topics[TOPIC].partitions.len(), positions.len())
 }
 
-/// The releases promise 1,000 schedules of any size.
+/// The manual promises 1,000 schedules of any size.
 async fn full_table(site: &mut Site) -> String {
     let create = async |name: String| {
         let spec = ScheduleSpec {
