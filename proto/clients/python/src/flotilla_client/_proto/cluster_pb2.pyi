@@ -498,42 +498,6 @@ class Features(_message.Message):
     nodes: _containers.RepeatedCompositeFieldContainer[Features.NodeLevels]
     def __init__(self, level: _Optional[int] = ..., target_level: _Optional[int] = ..., state: _Optional[_Union[Features.State, str]] = ..., finalize_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., detail: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Features.NodeLevels, _Mapping]]] = ...) -> None: ...
 
-class GetBehaviorRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
-
-class UpdateBehaviorRequest(_message.Message):
-    __slots__ = ("release",)
-    RELEASE_FIELD_NUMBER: _ClassVar[int]
-    release: str
-    def __init__(self, release: _Optional[str] = ...) -> None: ...
-
-class Behavior(_message.Message):
-    __slots__ = ("release", "releases", "differences")
-    class Difference(_message.Message):
-        __slots__ = ("name", "subject", "rules")
-        class RulesEntry(_message.Message):
-            __slots__ = ("key", "value")
-            KEY_FIELD_NUMBER: _ClassVar[int]
-            VALUE_FIELD_NUMBER: _ClassVar[int]
-            key: str
-            value: str
-            def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
-        NAME_FIELD_NUMBER: _ClassVar[int]
-        SUBJECT_FIELD_NUMBER: _ClassVar[int]
-        RULES_FIELD_NUMBER: _ClassVar[int]
-        name: str
-        subject: str
-        rules: _containers.ScalarMap[str, str]
-        def __init__(self, name: _Optional[str] = ..., subject: _Optional[str] = ..., rules: _Optional[_Mapping[str, str]] = ...) -> None: ...
-    RELEASE_FIELD_NUMBER: _ClassVar[int]
-    RELEASES_FIELD_NUMBER: _ClassVar[int]
-    DIFFERENCES_FIELD_NUMBER: _ClassVar[int]
-    release: str
-    releases: _containers.RepeatedScalarFieldContainer[str]
-    differences: _containers.RepeatedCompositeFieldContainer[Behavior.Difference]
-    def __init__(self, release: _Optional[str] = ..., releases: _Optional[_Iterable[str]] = ..., differences: _Optional[_Iterable[_Union[Behavior.Difference, _Mapping]]] = ...) -> None: ...
-
 class ScrubRequest(_message.Message):
     __slots__ = ("topic", "page_token")
     TOPIC_FIELD_NUMBER: _ClassVar[int]

@@ -585,8 +585,7 @@ export const Messaging: GenService<{
    * Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
    * commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
    * and ends the stream. If the stream fails with UNAVAILABLE, RESOURCE_EXHAUSTED or a proxy's
-   * CANCELLED, open another one. An idle stream receives an empty response every 15 seconds,
-   * unless the cluster has the behavior of release 0.2.
+   * CANCELLED, open another one. An idle stream receives an empty response every 15 seconds.
    *
    * @generated from rpc flotilla.v1.Messaging.Subscribe
    */

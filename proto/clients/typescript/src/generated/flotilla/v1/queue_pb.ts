@@ -900,8 +900,7 @@ export type SettleRequest_Settlement = Message<"flotilla.v1.SettleRequest.Settle
 
   /**
    * For RETRY, overrides the backoff. For EXTEND, the new lease duration. A RELEASE with a delay
-   * snoozes the record: it never uses an attempt, however often it is repeated, unless the
-   * cluster has the behavior of release 0.2.
+   * snoozes the record: it never uses an attempt, however often it is repeated.
    *
    * @generated from field: optional google.protobuf.Duration delay = 3;
    */
