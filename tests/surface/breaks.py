@@ -1,39 +1,44 @@
-"""Finds the released entries that a surface no longer provides, except those in `accepted.toml`."""
+"""Finds the released entries that a surface no longer provides, except those that an upgrade step in the changelog names."""
 
 import re
-import tomllib
 from collections.abc import Iterator
-from pathlib import Path
-from typing import NamedTuple
 
-from .lists import History
-from .model import Entry, Surface, Unreadable
+from .model import ONLY, Entry, Surface, Unreadable, subject
 
-
-class Accepted(NamedTuple):
-    release: str
-    pattern: str
-
-    def covers(self, entry: Entry, last_release: str) -> bool:
-        """Comparing the last release keeps a pattern from covering the entries that later releases still have."""
-        pattern = ".*".join(map(re.escape, self.pattern.split("*")))
-        return last_release == self.release and re.fullmatch(pattern, str(entry)) is not None
+# The code spans of one upgrade step.
+Step = list[str]
 
 
-def accepted(kind: str, path: Path = Path(__file__).parent / "accepted.toml") -> list[Accepted]:
-    tables = tomllib.loads(path.read_text("utf-8")).get(kind, [])
-    if not all(table.keys() == {"last_release", "reason", "entries"} and table["reason"] for table in tables):
-        raise Unreadable(f"each table of {path.name} needs last_release, reason and entries")
-    return [Accepted(table["last_release"], pattern) for table in tables for pattern in table["entries"]]
+def upgrade_steps(changelog: str, release: str) -> list[Step]:
+    """Returns the list items below the headings "Upgrade steps" of the versions after a release."""
+    newer, heading, _ = changelog.partition(f"\n## {release}\n")
+    if not heading:
+        raise Unreadable(f"the changelog has no section for {release}")
+    sections = re.findall(r"(?ms)^#+ Upgrade steps\n(.*?)(?=^#+ |\Z)", re.sub(r"(?s)```.*?```", "", newer))
+    items = [item for section in sections for item in re.split(r"(?m)^- ", section)[1:]]
+    return [re.findall(r"`([^`]+)`", " ".join(item.split())) for item in items]
 
 
-def find(surface: Surface, history: History, exceptions: list[Accepted]) -> Iterator[str]:
-    used = set()
-    for entry, releases in sorted(history.items()):
+def names_of(entry: Entry, surface: Surface, owners: set[str]) -> list[str]:
+    """What a step must name: the outermost of the released `owners` that is gone, or else the owner and its member."""
+    enclosing = [entry.owner[: separator.start()] for separator in re.finditer(r"::|[. ]|$", entry.owner)]
+    gone = [owner for owner in enclosing if owner in owners and not surface.provides(owner)]
+    # A remark can follow an owner, as in "flotilla, in errors".
+    names = [(gone[0] if gone else entry.owner).partition(", ")[0]]
+    member = re.match(r"(?:rpc |label )?[.?]?([\w-]+)", subject(entry.fact))
+    if member and not gone and not entry.fact.startswith((ONLY, "returns: ")):
+        names.append(member[1])
+    return names
+
+
+def mentions(step: Step, name: str) -> bool:
+    return any(re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", span) for span in step)
+
+
+def find(surface: Surface, released: set[Entry], steps: list[Step]) -> Iterator[str]:
+    owners = {entry.owner for entry in released}
+    for entry in sorted(released):
         if problem := surface.problem(entry):
-            covering = {exception for exception in exceptions if exception.covers(entry, releases[-1])}
-            used |= covering
-            if not covering:
-                yield f"`{entry}` of {releases[-1]} {problem}"
-    for exception in sorted(set(exceptions) - used):
-        yield f"`{exception.pattern}` of {exception.release} matches no break; remove it from accepted.toml"
+            names = names_of(entry, surface, owners)
+            if not any(all(mentions(step, name) for name in names) for step in steps):
+                yield f"`{entry}` {problem}; no upgrade step names {' and '.join(f'`{name}`' for name in names)}"

@@ -48,6 +48,9 @@ class Surface:
             if not implied:
                 self.entries.add(Entry(owner, fact))
 
+    def provides(self, owner: str) -> bool:
+        return bool(self.facts.get(owner))
+
     def problem(self, entry: Entry) -> str | None:
         """Describes how the entry has changed, or returns None if it still holds."""
         facts = self.facts.get(entry.owner, set())

@@ -21,6 +21,7 @@ CONFIG = "crates/client/src/config.rs"
 QUEUE_SETTINGS = "crates/types/src/queue_settings.rs"
 COMMAND = "crates/server/src/command.rs"
 OPENAPI = "crates/server/src/web/api/openapi.json"
+CHANGELOG = "docs/changelog.md"
 TOPIC_PAGE = "docs/reference/cli/topic.md"
 
 
@@ -112,6 +113,11 @@ class Planted(unittest.TestCase):
         self.assertEqual((result.returncode, result.stderr), (1, ""))
         missed = [line for line in BREAKING if f"\n{line}" not in f"\n{result.stdout}"]
         self.assertEqual(missed, [], result.stdout)
+
+    def test_a_break_passes_with_its_upgrade_step(self) -> None:
+        section = "\n## Planted\n\n### Upgrade steps\n\n- Remove `--compaction` from `flotilla topic describe`.\n\n## "
+        result = check_with([BREAKING["cli: `flotilla topic describe: --compaction`"], Change(CHANGELOG, "\n## ", section)])
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
     def test_harmless_additions_pass(self) -> None:
         result = check_with(HARMLESS)
