@@ -31,6 +31,7 @@ pub mod comparison;
 pub mod compression;
 pub mod dead_letter;
 pub mod duration;
+pub mod effect;
 pub mod endpoint;
 pub mod error;
 pub mod escape;
