@@ -6,8 +6,8 @@ use std::time::Duration;
 
 const UNITS: [(&str, u64); 5] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
 
-/// Parses a whole number with a case-insensitive unit. Spaces and underscores (`1_500ms`) are allowed. A bare
-/// `0` needs no unit.
+/// Parses a whole number with a case-insensitive unit, except that `M` is refused because it may mean months. Spaces
+/// and underscores (`1_500ms`) are allowed. A bare `0` needs no unit.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let refused = || format!("duration {text:?} is not a whole number with ms, s, m, h or d");
     let plain = text.trim().to_ascii_lowercase().replace('_', "");
@@ -19,6 +19,12 @@ pub fn parse(text: &str) -> Result<Duration, String> {
         .find_map(|(name, unit)| plain.strip_suffix(name).map(|digits| (digits, unit)))
         .ok_or_else(refused)?;
     let number: u64 = digits.trim().parse().map_err(|_| refused())?;
+    if text.contains('M') && plain.ends_with('m') {
+        let days = number.saturating_mul(30);
+        return Err(format!(
+            "duration {text:?} is ambiguous; write {number}m for minutes, or {days}d for months of 30 days"
+        ));
+    }
     number.checked_mul(unit).map(Duration::from_millis).ok_or_else(refused)
 }
 
@@ -65,13 +71,21 @@ mod tests {
     }
 
     #[test]
+    fn a_capital_m_is_neither_minutes_nor_months() {
+        for text in ["6M", " 6 M ", "6M_"] {
+            let error = parse(text).unwrap_err();
+            assert!(error.ends_with("write 6m for minutes, or 180d for months of 30 days"), "{error}");
+        }
+    }
+
+    #[test]
     fn durations_read_as_they_print() {
         for text in ["0ms", "1ms", "1500ms", "30s", "90s", "10m", "7d"] {
             assert_eq!(format(parse(text).unwrap()), text);
         }
         assert_eq!(parse("0"), Ok(Duration::ZERO));
         for (typed, meant) in
-            [("30 S", "30s"), (" 5M ", "5m"), ("250 Ms", "250ms"), ("1_500ms", "1500ms"), ("7D", "7d")]
+            [("30 S", "30s"), (" 5H ", "5h"), ("250 Ms", "250ms"), ("1_500ms", "1500ms"), ("7D", "7d")]
         {
             assert_eq!(parse(typed), parse(meant), "{typed}");
         }

@@ -95,8 +95,10 @@ impl Span {
 /// Reads a time: `-1h` from `now`, Unix milliseconds, a date, or RFC 3339.
 pub fn time(text: &str, now: TimestampMs) -> Result<TimestampMs, String> {
     if let Some(ago) = text.strip_prefix('-')
-        && let Ok(ago) = crate::duration::parse(ago)
+        && crate::duration::parse(&ago.to_ascii_lowercase()).is_ok()
     {
+        // The error for an ambiguous unit names the remedy.
+        let ago = crate::duration::parse(ago)?;
         return Ok(now.saturating_sub_unsigned(ago.as_millis() as u64).max(0));
     }
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());

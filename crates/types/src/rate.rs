@@ -111,12 +111,12 @@ mod tests {
     #[test]
     fn rates_are_parsed_and_printed() {
         for (text, expected) in
-            [("50", "50/s"), (" 10 / M", "10/m"), ("100/15m", "100/15m"), ("1/24h", "1/d")]
+            [("50", "50/s"), (" 10 / H", "10/h"), ("100/15m", "100/15m"), ("1/24h", "1/d")]
         {
             assert_eq!(text.parse::<Rate>().unwrap().to_string(), expected);
         }
         for text in
-            ["", "0", "-1/s", "0.5/s", "5/", "/s", "5/0s", "5/2d", "5/w", "5/-1s", "1000000001", "NaN"]
+            ["", "0", "-1/s", "0.5/s", "5/", "/s", "5/0s", "5/2d", "5/w", "5/M", "5/-1s", "1000000001", "NaN"]
         {
             assert_eq!(text.parse::<Rate>(), Err(InvalidRate), "{text}");
         }
