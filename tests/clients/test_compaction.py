@@ -25,7 +25,7 @@ def topic(nodes: Nodes, request: pytest.FixtureRequest) -> Topic:
     nodes.compact(name)
     end = rows[-1].offset + 1
     if request.param == "expired-tombstones":
-        nodes.cli(f"topic update {name} --tombstone-retention 1ms")
+        nodes.cli(f"topic update {name} --tombstone-retention 1ms --yes")
         # As in Kafka, the last record of a partition is kept.
         remaining = [row for row in remaining if row.value is not None or row.offset + 1 == end]
         while len(kafka.scan()) > len(remaining):

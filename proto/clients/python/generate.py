@@ -12,7 +12,20 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 PACKAGE = "flotilla_client/_proto"
-FILES = ("admin", "archive", "cluster", "errors", "groups", "log", "queue", "records", "schedules", "traces", "transactions")
+FILES = (
+    "admin",
+    "archive",
+    "changes",
+    "cluster",
+    "errors",
+    "groups",
+    "log",
+    "queue",
+    "records",
+    "schedules",
+    "traces",
+    "transactions",
+)
 # None of these changes the wire format.
 REPLACEMENTS = {
     # Protobuf's registry is global, and the application may have its own stubs of flotilla.v1.

@@ -15,13 +15,13 @@ from google.rpc import error_details_pb2, status_pb2
 from flotilla_client import TopicPartition, _codec
 from flotilla_client._proto import (
     admin_pb2,
+    changes_pb2,
     cluster_pb2,
     errors_pb2,
     groups_pb2,
     log_pb2,
     queue_pb2,
     records_pb2,
-    schedules_pb2,
     transactions_pb2,
 )
 
@@ -124,7 +124,7 @@ class FakeNode:
         self._add("Groups", "FetchOffsets", groups_pb2, lambda _: {})
         for method in ("Stats", "ListJobs", "Cancel", "Reschedule"):
             self._add("Queue", method, queue_pb2, lambda _: {})
-        self._add("Queue", "CreateSchedule", schedules_pb2, lambda _: {}, "Schedule")
+        self._add("Changes", "Change", changes_pb2, lambda _: {})
         self._add("Admin", "CreateTopic", admin_pb2, lambda _: {}, "Topic")
         self._add("Log", "Produce", log_pb2, self._produce)
         self._add("Log", "Fetch", log_pb2, self._fetch)

@@ -78,6 +78,8 @@ INVALID: list[tuple[str, dict[str, Any], str]] = [
     ("reschedule_jobs", {"key": "k", "due": datetime(2020, 1, 1)}, "time zone"),
     ("release", {"delay": -1}, "0 to 604800"),
     ("create_topic", {"partitions": 0}, "1 to 10000"),
+    ("queue.create", {"confirm": "yes"}, "True, False or the effects"),
+    ("queue.create", {"confirm": ["id"]}, "True, False or the effects"),
 ]
 
 

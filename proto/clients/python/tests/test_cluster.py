@@ -114,7 +114,7 @@ def test_the_warnings_of_the_node_are_logged(client: fc.Client, caplog: pytest.L
         client.producer().send("warned", "x", delay=60).result()
     while "is one pattern" not in caplog.text:
         client.reader("warned", filter='route("a,b")').close()
-    client.update_topic("warned", cleanup="compact+delete")
+    client.update_topic("warned", cleanup="compact+delete", confirm=True)
     assert "records older than 3s are deleted" in caplog.text
     client.delete_topic("warned")
 

@@ -1,4 +1,4 @@
-"""The paging and selection of jobs, and schedules on older nodes."""
+"""The paging and selection of jobs."""
 
 from typing import Any
 
@@ -54,9 +54,3 @@ def test_an_empty_list_selects_no_jobs(node: FakeNode, client: fc.Client) -> Non
     assert client.cancel_jobs("t", group="g", positions=iter([])).cancelled == 0
     assert client.reschedule_jobs("t", group="g", positions=[], delay=1).rescheduled == 0
     assert list(node.requests) == ["GetMetadata"]
-
-
-def test_a_node_that_ignores_the_expiry_creates_no_schedule(node: FakeNode, client: fc.Client) -> None:
-    with pytest.raises(fc.UnsupportedError, match="feature level 16"):
-        client.create_schedule("s", "t", every=60, expire_after=60)
-    assert [one.validate_only for one in node.requests["CreateSchedule"]] == [True]

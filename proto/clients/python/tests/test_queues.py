@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -97,6 +98,47 @@ def test_pausing_purging_and_deleting_affect_one_group(client: fc.Client, api: A
     api.run(body)
 
 
+@each_api
+def test_a_change_that_removes_jobs_needs_a_confirmation(client: fc.Client, api: Api) -> None:
+    name = f"confirmed-{api.is_async}"
+
+    async def body(own: Any) -> None:
+        queue = own.queue(name)
+        await done(queue.create(partitions=1))
+        for route in "abb":
+            await done(queue.send(route, routing_key=route))
+        narrow = partial(own.configure_queue_group, name, filter='route("a")')
+        for call in (narrow, partial(own.delete_topic, name)):
+            with pytest.raises(fc.InvalidArgumentError, match=r"jobs.*confirm=True"):
+                await done(call())
+        [effect] = (await done(narrow(dry_run=True))).effects
+        assert (effect.kind, effect.name, effect.needs_confirmation) == ("jobs", name, True)
+        assert effect.count == (2 if effect.exact else 3)
+        assert (client.describe_queue_group(name).filter, await done(queue.depth())) == (None, 3)
+        assert (await done(narrow(confirm=[effect]))).effects == [effect]
+        assert client.describe_queue_group(name).filter == 'route("a")'
+        await done(own.delete_topic(name, confirm=True))
+        assert name not in [topic.name for topic in client.list_topics()]
+
+    api.run(body)
+
+
+def test_a_queue_adopts_a_workers_group_but_not_its_topic(client: fc.Client, caplog: pytest.LogCaptureFixture) -> None:
+    client.create_topic("adopted", partitions=1)
+    queue = client.queue("adopted")
+    queue.work(print, until_empty=True)
+    queue.create(max_deliveries=2, partitions=2)
+    assert client.describe_queue_group("adopted").max_deliveries == 2
+    assert "topic adopted already exists and was not changed: partitions is 1" in caplog.text
+    subscription = client.configure_queue_group("adopted", group="subscription", order="key")
+    client.queue("subscription").create(partitions=1)
+    assert "topics is ['adopted'] instead of ['subscription']" in caplog.text
+    assert client.describe_queue_group("subscription") == subscription
+    for name in ("subscription", "adopted"):
+        assert "adopted" in client.queue(name).delete(force=True).kept_topics
+    assert {"adopted", "subscription"} & {topic.name for topic in client.list_topics()} == {"adopted"}
+
+
 # Each option, with a declared and a different value.
 DECLARED: dict[str, tuple[Any, Any]] = {
     "partitions": (2, 3),
@@ -152,6 +194,8 @@ def test_a_failed_creation_leaves_no_topic_and_a_consumer_group_is_not_a_queue(c
     queue = client.queue("readers")
     with pytest.raises(fc.InvalidArgumentError, match="max_deliveries is 0"):
         queue.create(max_deliveries=0)
+    with pytest.raises(fc.InvalidArgumentError, match="backoff"):
+        queue.create(backoff=2, backoff_max=1)
     client.create_topic("read", partitions=1)
     client.producer().send("read", "v").result()
     with client.consumer("read", group="readers") as consumer:

@@ -1,6 +1,7 @@
 // The entry point: a connection to a cluster.
 
 import * as backlog from "./admin/backlog.js";
+import type { Changed } from "./admin/changes.js";
 import * as deadLetters from "./admin/dead-letters.js";
 import * as jobs from "./admin/jobs.js";
 import * as queueGroups from "./admin/queue-groups.js";
@@ -15,6 +16,7 @@ import { loadSettings, type Settings } from "./net/settings.js";
 import type {
   CallOptions,
   CancelOptions,
+  ChangeOptions,
   ClientOptions,
   ConsumerOptions,
   CreateTopicOptions,
@@ -149,7 +151,7 @@ export class Client {
   configureQueueGroup(
     topics: string | readonly string[],
     options: QueueGroupOptions = {},
-  ): Promise<queueGroups.QueueGroup> {
+  ): Promise<queueGroups.QueueGroup & Changed> {
     return queueGroups.configure(this.#session.transport, topics, options);
   }
 
@@ -241,7 +243,7 @@ export class Client {
   }
 
   /** Deletes a schedule. Its records remain. */
-  deleteSchedule(name: string, options: CallOptions = {}): Promise<void> {
+  deleteSchedule(name: string, options: ChangeOptions = {}): Promise<Changed> {
     return schedules.remove(this.#session.transport, name, options);
   }
 
@@ -260,12 +262,12 @@ export class Client {
   }
 
   /** Changes the given settings. Adding partitions changes the mapping of keys to partitions. */
-  updateTopic(topic: string, options: TopicOptions): Promise<topics.Topic> {
+  updateTopic(topic: string, options: TopicOptions & ChangeOptions): Promise<topics.Topic & Changed> {
     return topics.update(this.#session, topic, options);
   }
 
-  /** Deletes a topic and all its records. */
-  deleteTopic(topic: string, options: DeleteTopicOptions = {}): Promise<void> {
+  /** Deletes a topic and all its records. Its queue groups, dead letters, offsets and schedules need `confirm`. */
+  deleteTopic(topic: string, options: DeleteTopicOptions = {}): Promise<Changed> {
     return topics.remove(this.#session, topic, options);
   }
 

@@ -1,6 +1,7 @@
 // The public API. Only this module and testing.ts can be imported from outside the package.
 
 export type { GroupLag, JobCounts, PartitionLag, QueueDepth } from "./admin/backlog.js";
+export type { Changed, Effect, EffectKind } from "./admin/changes.js";
 export type { DeadLetter, DeadLetterResult } from "./admin/dead-letters.js";
 export type { Cancellation, JobState, JobStatus, Rescheduling } from "./admin/jobs.js";
 export type { QueueGroup } from "./admin/queue-groups.js";

@@ -1,5 +1,6 @@
 // The options of the public API. An unknown option is an error, and `undefined` selects the default.
 
+import type { Effect } from "./admin/changes.js";
 import type { JobState } from "./admin/jobs.js";
 import type { Consumer } from "./consume/consumer.js";
 import type { FlotillaError } from "./errors.js";
@@ -233,8 +234,16 @@ export interface ReceiveOptions extends CallOptions {
   timeoutMs?: number | undefined;
 }
 
+/** A change that would delete more than it names rejects with `InvalidArgumentError`, unless it is confirmed. */
+export interface ChangeOptions extends CallOptions {
+  /** Whether to change nothing, and only return the result with its `effects`. Default false. */
+  dryRun?: boolean | undefined;
+  /** `true` accepts any effect. The effects of a dry run accept only those. Default false. */
+  confirm?: boolean | readonly Effect[] | undefined;
+}
+
 /** An omitted setting keeps its value. The defaults apply to a new group. */
-export interface QueueGroupOptions extends CallOptions {
+export interface QueueGroupOptions extends ChangeOptions {
   /** Default: the name of the topic. */
   group?: string | undefined;
   /** The lease of workers and receivers that request none, from 100 ms to 12 h. Default 30 s. */
@@ -414,7 +423,7 @@ export interface CreateTopicOptions extends TopicOptions {
   existOk?: boolean | undefined;
 }
 
-export interface DeleteTopicOptions extends CallOptions {
+export interface DeleteTopicOptions extends ChangeOptions {
   /** Whether to succeed if the topic does not exist. Default false. */
   missingOk?: boolean | undefined;
 }
@@ -431,7 +440,7 @@ export interface PauseOptions extends CallOptions {
   durationMs?: number | undefined;
 }
 
-export interface DeleteQueueOptions extends CallOptions {
+export interface DeleteQueueOptions extends ChangeOptions {
   /** Whether to delete a queue that has workers or running jobs. Default false. */
   force?: boolean | undefined;
   /** Whether to succeed if the queue does not exist. Default false. */

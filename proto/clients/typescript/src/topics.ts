@@ -2,16 +2,17 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
+import * as changes from "./admin/changes.js";
 import * as check from "./check.js";
-import { AlreadyExistsError, type FlotillaError, invalid, NotFoundError } from "./errors.js";
+import { AlreadyExistsError, invalid, NotFoundError } from "./errors.js";
 import {
   Admin,
   type Topic as WireTopic,
   TopicConfig_Cleanup,
   type Warnings,
 } from "./generated/flotilla/v1/admin_pb.js";
-import type { RetryOptions } from "./net/retry.js";
-import type { CallOptions, CreateTopicOptions, DeleteTopicOptions, TopicOptions } from "./options.js";
+import { hadNoEffect, isTransient } from "./net/retry.js";
+import type { CallOptions, ChangeOptions, CreateTopicOptions, DeleteTopicOptions, TopicOptions } from "./options.js";
 import type { Session } from "./session.js";
 
 type TopicSettings = { readonly [K in Exclude<keyof TopicOptions, "signal">]: Exclude<TopicOptions[K], undefined> };
@@ -78,12 +79,21 @@ export async function create(session: Session, topic: string, options: CreateTop
     return fromWire(created);
   } catch (error) {
     if (!(existOk && error instanceof AlreadyExistsError)) throw error;
-    const existing = fromWire(await get(session, topic, { signal }));
-    const names = Object.keys(UPDATE_PATHS) as (keyof TopicSettings)[];
-    const found = differences(names.map((name) => [name, existing[name], options[name]]));
-    if (found) session.warn(`topic ${topic} already exists and was not changed: ${found}`);
-    return existing;
+    return compare(session, topic, options);
   }
+}
+
+/** @internal Returns an existing topic, and warns of the given settings that it does not have. */
+export async function compare(session: Session, topic: string, options: TopicOptions): Promise<Topic> {
+  const existing = fromWire(await get(session, topic, { signal: options.signal }));
+  const found = differences(givenSettings(options).map((name) => [name, existing[name], options[name]]));
+  if (found) session.warn(`topic ${topic} already exists and was not changed: ${found}`);
+  return existing;
+}
+
+/** @internal */
+export function givenSettings(options: TopicOptions): (keyof TopicSettings)[] {
+  return (Object.keys(UPDATE_PATHS) as (keyof TopicSettings)[]).filter((name) => options[name] !== undefined);
 }
 
 /** @internal Describes the settings whose existing value is not the requested one. */
@@ -124,22 +134,23 @@ export async function list({ transport }: Session, options: CallOptions): Promis
 }
 
 /** @internal */
-export async function update(session: Session, topic: string, options: TopicOptions): Promise<Topic> {
+export async function update(
+  session: Session,
+  topic: string,
+  options: TopicOptions & ChangeOptions,
+): Promise<Topic & changes.Changed> {
   const { transport, routes } = session;
-  check.options(options, TOPIC_RULES);
-  const paths = Object.entries(UPDATE_PATHS).flatMap(([key, path]) =>
-    options[key as keyof TopicOptions] === undefined ? [] : [path],
-  );
+  check.options(options, { ...TOPIC_RULES, ...changes.CHANGE_RULES });
+  const paths = givenSettings(options).map((name) => UPDATE_PATHS[name]);
   if (paths.length === 0) throw invalid("no setting to update: pass at least one, such as { partitions: 6 }");
-  const { signal } = options;
-  const request = { topic: toWire(topic, options), updateMask: { paths } };
-  const updated = await transport.callAny(`update topic ${topic}`, Admin.method.updateTopic, request, {
-    signal,
-    shouldRetry: isTransient,
-  });
+  const change = { case: "updateTopic", value: { topic: toWire(topic, options), updateMask: { paths } } } as const;
+  const { effects, result } = await changes.send(transport, `update topic ${topic}`, change, options);
+  const updated = result.value as WireTopic;
   logWarnings(session, updated.warnings);
-  if (routes.partitionCount(topic) > 0) await routes.lookup(topic, { partition: updated.partitionCount - 1, signal });
-  return fromWire(updated);
+  if (routes.partitionCount(topic) > 0 && !options.dryRun) {
+    await routes.lookup(topic, { partition: updated.partitionCount - 1, signal: options.signal });
+  }
+  return { ...fromWire(updated), effects };
 }
 
 /** @internal */
@@ -147,16 +158,18 @@ export async function remove(
   { transport, routes }: Session,
   topic: string,
   options: DeleteTopicOptions,
-): Promise<void> {
+): Promise<changes.Changed> {
   check.name("topic", topic);
-  check.options(options, { missingOk: check.boolean, signal: check.signal });
-  try {
-    // A retry after an unknown outcome could delete a topic that another client has recreated.
-    await transport.callAny(`delete topic ${topic}`, Admin.method.deleteTopic, { topic }, atMostOnce(options.signal));
-  } catch (error) {
-    if (!(options.missingOk && error instanceof NotFoundError)) throw error;
-  }
-  routes.forget(topic);
+  check.options(options, { missingOk: check.boolean, ...changes.CHANGE_RULES });
+  const change = { case: "deleteTopic", value: { topic } } as const;
+  const { effects } = await changes
+    .send(transport, `delete topic ${topic}`, change, options)
+    .catch((error: unknown) => {
+      if (!(options.missingOk && error instanceof NotFoundError)) throw error;
+      return { effects: [] };
+    });
+  if (!options.dryRun) routes.forget(topic);
+  return { effects };
 }
 
 /**
@@ -191,22 +204,8 @@ function logWarnings(session: Session, warnings: Warnings | undefined): void {
   for (const message of warnings?.messages ?? []) session.warn(message);
 }
 
-/** @internal Only an operator can add nodes or raise a limit, so waiting for that would only delay the error. */
-export function isTransient(error: FlotillaError): boolean {
-  return error.retriable && !["NOT_ENOUGH_REPLICAS", "QUOTA_EXCEEDED"].includes(error.reason);
-}
-
 /** @internal */
-export function hadNoEffect(error: FlotillaError): boolean {
-  return isTransient(error) && !error.outcomeUnknown;
-}
-
-/** @internal For a request that must not be repeated after an unknown outcome. */
-export function atMostOnce(signal: AbortSignal | undefined): RetryOptions {
-  return { signal, shouldRetry: hadNoEffect, attemptTimeoutMs: Infinity };
-}
-
-function toWire(topic: string, options: TopicOptions) {
+export function toWire(topic: string, options: TopicOptions) {
   check.name("topic", topic);
   const { partitions, replicationFactor, labels, retentionMs, retentionBytes, maxBatchBytes, dedupWindowMs } = options;
   const config = {

@@ -8,6 +8,7 @@ import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 import { Log } from "../src/codec/batch.js";
 import { Admin, TopicConfig_Cleanup } from "../src/generated/flotilla/v1/admin_pb.js";
+import { Changes } from "../src/generated/flotilla/v1/changes_pb.js";
 import { Groups } from "../src/generated/flotilla/v1/groups_pb.js";
 import { type Client, connect, partitionFor, Retry } from "../src/index.js";
 import { Transport } from "../src/net/transport.js";
@@ -60,12 +61,6 @@ test("an invalid argument fails with its value and the remedy", async (t) => {
     [client.receiver("t", { group: "g" }), "receive", [{ maxJobs: 1001 }], /1001.*1 to 1000/],
     [client, "configureQueueGroup", ["t", { group: "g", maxDeliveries: 0 }], /maxDeliveries 0.*1 to 1000/],
     [client, "configureQueueGroup", ["t", { group: "g", maxRate: 5 }], /maxRate 5.*records, periodMs/],
-    [
-      client,
-      "configureQueueGroup",
-      ["t", { group: "g", backoffMs: 9, backoffMaxMs: 5 }],
-      /at least the backoffMs of 9/,
-    ],
     [client, "purgeDeadLetters", ["t", { group: "g", storedOffsets: [1] }], /storedOffsets\[0\] 1.*42n/],
     [client, "purgeDeadLetters", ["t", { group: "g", filter: "" }], /non-empty string/],
     [client, "replayDeadLetters", ["t", { group: "g", filter: "age<1h", storedOffsets: [] }], /only one/],
@@ -76,6 +71,7 @@ test("an invalid argument fails with its value and the remedy", async (t) => {
     [client, "createTopic", ["t", { labels: new Map() }], /string values/],
     [client, "updateTopic", ["t", {}], /at least one/],
     [client, "deleteTopic", [], /topic undefined/],
+    [client, "deleteTopic", ["t", { confirm: ["id"] }], /confirm.*effects of a dry run/],
     [client, "listOffsets", ["t", "end"], /'end'.*"latest"/],
     [producer, "send", ["t", { id: 1 }], /{ id: 1 }.*JSON.stringify/],
     [producer, "send", ["t"], /value undefined/],
@@ -140,7 +136,7 @@ test("a node of another cluster is skipped, unless no other node can serve the r
   const send = (client: Client) => client.producer().send("t", "v");
   const calls: [method: string, needsLeader: boolean, call: (client: Client) => Promise<unknown>][] = [
     ["GetMetadata", false, (client) => client.listOffsets("t")],
-    ["DeleteTopic", false, (client) => client.deleteTopic("t")],
+    ["Change", false, (client) => client.deleteTopic("t")],
     ["InitProducer", false, send],
     ["Heartbeat", false, (client) => client.consumer("t", { group: "g" })],
     ["Produce", true, send],
@@ -152,7 +148,7 @@ test("a node of another cluster is skipped, unless no other node can serve the r
     await t.test(method, async (t) => {
       const [first, leader] = [await FakeNode.start(t), await FakeNode.start(t)];
       first.leader = leader;
-      leader.on(Admin.method.deleteTopic, (call) => call.reply({}));
+      leader.on(Changes.method.change, (call) => call.reply({}));
       leader.on(Log.method.produce, (call) => call.reply({}));
       leader.on(Groups.method.heartbeat, (call) => call.reply({ memberEpoch: 1n, sessionTimeout: { seconds: 600n } }));
       await using client = await connect(first.endpoint);
@@ -215,7 +211,7 @@ test("an unset setting of a topic has its default", async (t) => {
 test("a deletion with an unknown outcome is not repeated", async (t) => {
   const { node, client } = await setUp(t);
   const deleting = client.deleteTopic("t");
-  (await node.next(Admin.method.deleteTopic)).fail();
+  (await node.next(Changes.method.change)).fail();
   await assert.rejects(deleting, { outcomeUnknown: true, message: /planned failure/ });
 });
 

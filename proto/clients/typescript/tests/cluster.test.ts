@@ -135,7 +135,7 @@ describe("three nodes with TLS and tokens", { concurrency: 3, skip }, () => {
       await producer.flush();
       await own.reader("warned", { filter: 'route("a,b")' });
     }
-    await own.updateTopic("warned", { cleanup: "compact+delete" });
+    await own.updateTopic("warned", { cleanup: "compact+delete", confirm: true });
     assert.match(warnings.join(), /with replication factor 2.*records older than 3s are deleted/);
   });
 
@@ -165,7 +165,7 @@ describe("three nodes with TLS and tokens", { concurrency: 3, skip }, () => {
     await assert.rejects(client.createTopic("wide", { replicationFactor: 5 }), { reason: "NOT_ENOUGH_REPLICAS" });
     assert.deepEqual(await client.createTopic("admin", { existOk: true }), created);
     const changes = { retentionMs: null, retentionBytes: null, dedupWindowMs: null, maxBatchBytes: 4096, labels: {} };
-    assert.deepEqual(await client.updateTopic("admin", changes), { ...created, ...changes });
+    assert.deepEqual(await client.updateTopic("admin", changes), { ...created, ...changes, effects: [] });
     assert.equal((await client.updateTopic("admin", { partitions: 2 })).partitions, 2);
     for (const cleanup of ["compact", "compact+delete", "delete"] as const) {
       assert.equal((await client.updateTopic("admin", { cleanup })).cleanup, cleanup);

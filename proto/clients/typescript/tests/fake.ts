@@ -16,6 +16,7 @@ import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import * as grpc from "@grpc/grpc-js";
 import { checksum, encodeBatch, Log } from "../src/codec/batch.js";
 import { Admin } from "../src/generated/flotilla/v1/admin_pb.js";
+import { Changes } from "../src/generated/flotilla/v1/changes_pb.js";
 import { Cluster } from "../src/generated/flotilla/v1/cluster_pb.js";
 import { ErrorAction, ErrorReason } from "../src/generated/flotilla/v1/errors_pb.js";
 import { Groups } from "../src/generated/flotilla/v1/groups_pb.js";
@@ -59,7 +60,7 @@ export class FakeNode {
   static async start(t: TestContext): Promise<FakeNode> {
     const node = new FakeNode();
     const server = node.#server;
-    for (const { methods } of [Admin, Cluster, Groups, Log, Queue, Transactions]) {
+    for (const { methods } of [Admin, Changes, Cluster, Groups, Log, Queue, Transactions]) {
       for (const method of methods) node.#register(method);
     }
     const port = await promisify(server.bindAsync.bind(server))("127.0.0.1:0", grpc.ServerCredentials.createInsecure());

@@ -1,4 +1,4 @@
-// The paging and selection of jobs, and schedules on older nodes.
+// The paging and selection of jobs.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -6,7 +6,7 @@ import { Job_State, Queue } from "../src/generated/flotilla/v1/queue_pb.js";
 import { Release } from "../src/index.js";
 import { setUp } from "./fake.js";
 
-const { listJobs, cancel, reschedule, createSchedule } = Queue.method;
+const { listJobs, cancel, reschedule } = Queue.method;
 const group = "g";
 
 test("a list continues after empty pages, and requests them on demand", async (t) => {
@@ -68,12 +68,4 @@ test("invalid selections and times report the remedy", async (t) => {
   ] as const;
   for (const [call, message] of cases) await assert.rejects(call, { name: "InvalidArgumentError", message });
   assert.throws(() => new Release({ delayMs: -1 }), /delayMs -1.*604800000/);
-});
-
-test("a node that ignores the expiry creates no schedule", async (t) => {
-  const { node, client } = await setUp(t);
-  const creating = client.createSchedule("s", { topic: "t", everyMs: 1000, expireAfterMs: 1000 });
-  const call = await node.next(createSchedule, ({ validateOnly }) => validateOnly);
-  call.reply({});
-  await assert.rejects(creating, { name: "UnsupportedError", message: /feature level 16/ });
 });

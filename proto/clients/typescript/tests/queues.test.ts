@@ -25,7 +25,6 @@ test("invalid arguments of a queue report the value and the remedy", async (t) =
   const cases: [() => unknown, RegExp][] = [
     [() => client.queue("a b"), /'a b'.*249/],
     [() => queue.create({ maxRetries: 3 } as QueueOptions), /maxRetries.*maxDeliveries/],
-    [() => queue.create({ backoffMs: 2, backoffMaxMs: 1 }), /at least the backoffMs/],
     [() => queue.send(undefined), /type undefined/],
     [() => queue.send(Buffer.from("a")), /Uint8Array.*with a producer/],
     [() => queue.send({ id: 1n }), /BigInt/],
@@ -119,7 +118,41 @@ describe("a queue", { skip }, () => {
     for (const call of ["overview", "depth", "pause", "resume", "purge", "delete"] as const) {
       await assert.rejects(queue[call](), { name: "NotFoundError" });
     }
-    assert.deepEqual(await queue.delete({ missingOk: true }), { deletedTopics: [], keptTopics: {} });
+    assert.deepEqual(await queue.delete({ missingOk: true }), { deletedTopics: [], keptTopics: {}, effects: [] });
+  });
+
+  test("a change that removes jobs needs a confirmation", async () => {
+    const name = "confirmed";
+    const queue = client.queue(name);
+    await queue.create({ partitions: 1 });
+    for (const routingKey of "abb") await queue.send(routingKey, { routingKey });
+    const filter = 'route("a")';
+    const refusal = { name: "InvalidArgumentError", message: /jobs.*confirm: true/ };
+    await assert.rejects(client.configureQueueGroup(name, { filter }), refusal);
+    await assert.rejects(client.deleteTopic(name), refusal);
+    const { effects } = await client.configureQueueGroup(name, { filter, dryRun: true });
+    const count = effects[0]?.exact ? 2 : 3;
+    assert.deepEqual(effects, [{ ...effects[0], kind: "jobs", name, count, needsConfirmation: true }]);
+    assert.deepEqual([(await client.describeQueueGroup(name)).filter, await queue.depth()], [null, 3]);
+    assert.deepEqual((await client.configureQueueGroup(name, { filter, confirm: effects })).effects, effects);
+    assert.equal((await client.describeQueueGroup(name)).filter, filter);
+    await client.deleteTopic(name, { confirm: true });
+    await assert.rejects(client.describeTopic(name), { name: "NotFoundError" });
+  });
+
+  test("a creation that is refused or finds a subscription leaves no topic", async () => {
+    const queue = client.queue("subscription");
+    await assert.rejects(queue.create({ backoffMs: 2, backoffMaxMs: 1 }), {
+      name: "InvalidArgumentError",
+      message: /backoff/,
+    });
+    await client.createTopic("subscribed");
+    await client.configureQueueGroup("subscribed", { group: "subscription", order: "key" });
+    const before = await client.describeQueueGroup("subscription");
+    await queue.create({ partitions: 1 });
+    assert.match(warnings.join(), /topics is \["subscribed"\] instead of \["subscription"\]/);
+    assert.deepEqual(await client.describeQueueGroup("subscription"), before);
+    await assert.rejects(client.describeTopic("subscription"), { name: "NotFoundError" });
   });
 
   test("creating it again changes nothing and logs each difference", async () => {

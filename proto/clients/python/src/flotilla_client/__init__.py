@@ -54,7 +54,10 @@ from ._produce.partitioner import partition_for
 from ._queue.outcomes import Reject, Release, Retry
 from ._types import (
     Cancellation,
+    Changed,
     DeadLetter,
+    Effect,
+    EffectKind,
     Job,
     JobState,
     JobStatus,
@@ -77,6 +80,7 @@ __all__ = [
     "AlreadyExistsError",
     "AuthenticationError",
     "Cancellation",
+    "Changed",
     "Client",
     "ClientOptions",
     "ClosedError",
@@ -85,6 +89,8 @@ __all__ = [
     "CorruptBatchError",
     "DeadLetter",
     "Delivery",
+    "Effect",
+    "EffectKind",
     "FencedError",
     "FlotillaError",
     "InvalidArgumentError",

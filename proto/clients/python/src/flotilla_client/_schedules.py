@@ -2,13 +2,13 @@
 
 from datetime import UTC
 
-from . import _check
-from ._errors import UnsupportedError
+from . import _changes, _check
 from ._options import ScheduleOptions
 from ._produce.record import header_pairs
 from ._proto import schedules_pb2 as pb
+from ._proto.changes_pb2 import ChangeRequest
 from ._session import Session
-from ._types import Data, Schedule
+from ._types import Changed, Confirm, Data, Schedule
 
 
 async def create(session: Session, name: str, topic: str, value: Data | None, options: ScheduleOptions) -> Schedule:
@@ -27,19 +27,13 @@ async def create(session: Session, name: str, topic: str, value: Data | None, op
         schedule.every.FromMilliseconds(round(1000 * _check.seconds("every", options["every"], 1, 366 * _check.DAY)))
     for header, content in header_pairs(options.get("headers", ())):
         schedule.headers.add(key=header, value=content)
-    dry_run, replace = (_check.flag(option, options.get(option, False)) for option in ("dry_run", "replace"))
-
-    async def call(validate_only: bool) -> Schedule:
-        request = pb.CreateScheduleRequest(schedule=schedule, validate_only=validate_only, replace=replace)
-        idempotent = validate_only or replace
-        return _from_wire(await session.transport.call_any("Queue/CreateSchedule", request, pb.Schedule, idempotent=idempotent))
-
     if (expire_after := options.get("expire_after")) is not None:
         schedule.expire_after.FromMilliseconds(round(1000 * _check.seconds("expire_after", expire_after, 1, 366 * _check.DAY)))
-        # An older node would create the schedule without the expiry.
-        if not (await call(validate_only=True)).expire_after:
-            raise UnsupportedError("the node does not support expire_after; upgrade the cluster to feature level 16")
-    return await call(validate_only=dry_run)
+    dry_run, replace = (_check.flag(option, options.get(option, False)) for option in ("dry_run", "replace"))
+    request = pb.CreateScheduleRequest(schedule=schedule, validate_only=dry_run, replace=replace)
+    return _from_wire(
+        await session.transport.call_any("Queue/CreateSchedule", request, pb.Schedule, idempotent=dry_run or replace)
+    )
 
 
 async def list_all(session: Session, topic: str | None) -> list[Schedule]:
@@ -64,9 +58,10 @@ async def run(session: Session, name: str) -> tuple[int, int]:
     return sent.partition, sent.offset
 
 
-async def delete(session: Session, name: str) -> None:
-    request = pb.DeleteScheduleRequest(name=_check.name("name", name))
-    await session.transport.call_any("Queue/DeleteSchedule", request, pb.DeleteScheduleResponse, idempotent=False)
+async def delete(session: Session, name: str, dry_run: bool, confirm: Confirm) -> Changed:
+    request = ChangeRequest(delete_schedule=pb.DeleteScheduleRequest(name=_check.name("name", name)))
+    _, effects = await _changes.send(session, request, dry_run, confirm, idempotent=False)
+    return Changed(effects=effects)
 
 
 def _from_wire(wire: pb.Schedule) -> Schedule:

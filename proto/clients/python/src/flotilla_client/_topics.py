@@ -3,16 +3,18 @@
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 
 from google.protobuf.field_mask_pb2 import FieldMask
 
-from . import _check
+from . import _changes, _check
 from ._errors import AlreadyExistsError, FlotillaError, NotFoundError
 from ._options import TopicOptions
 from ._proto import admin_pb2 as pb
+from ._proto.changes_pb2 import ChangeRequest
 from ._runtime import log
 from ._session import Session
-from ._types import Cleanup, Topic
+from ._types import Changed, Cleanup, Confirm, Effect, Topic
 
 # The other options are fields of the topic's configuration.
 _PATHS = {"partitions": "partition_count", "replication_factor": "replication_factor", "labels": "labels"}
@@ -29,21 +31,25 @@ _DEFAULT_MAX_BATCH_BYTES = 1 << 20
 
 
 async def create(session: Session, name: str, exist_ok: bool, options: TopicOptions) -> Topic:
-    request = pb.CreateTopicRequest(topic=_to_wire(name, options))
+    request = pb.CreateTopicRequest(topic=to_wire(name, options))
     _check.flag("exist_ok", exist_ok)
     try:
         created = await session.transport.call_any("Admin/CreateTopic", request, pb.Topic, idempotent=exist_ok)
     except AlreadyExistsError:
         if not exist_ok:
             raise
-        existing = await describe(session, name)
-        requested = _from_wire(request.topic)
-        values = {option: (getattr(existing, option), getattr(requested, option)) for option in options}
-        warn_of_differences(f"topic {name}", values, "update_topic")
-        return existing
+        return await compare(session, name, options)
     session.routes.forget(name)
     _log_warnings(created.warnings)
     return _from_wire(created)
+
+
+async def compare(session: Session, name: str, options: TopicOptions) -> Topic:
+    """Returns an existing topic, and warns of the given settings that it does not have."""
+    existing, requested = await describe(session, name), _from_wire(to_wire(name, options))
+    values = {option: (getattr(existing, option), getattr(requested, option)) for option in options}
+    warn_of_differences(f"topic {name}", values, "update_topic")
+    return existing
 
 
 async def describe(session: Session, name: str) -> Topic:
@@ -62,29 +68,32 @@ async def list_all(session: Session) -> list[Topic]:
         request.page_token = page.next_page_token
 
 
-async def update(session: Session, name: str, options: TopicOptions) -> Topic:
+async def update(session: Session, name: str, options: TopicOptions, dry_run: bool, confirm: Confirm) -> Topic:
     if not options:
         raise TypeError("update_topic requires at least one setting, such as partitions=6")
     mask = FieldMask(paths=[_PATHS.get(option, f"config.{option}") for option in options])
-    request = pb.UpdateTopicRequest(topic=_to_wire(name, options), update_mask=mask)
-    updated = await session.transport.call_any("Admin/UpdateTopic", request, pb.Topic)
-    _log_warnings(updated.warnings)
-    topic = _from_wire(updated)
-    if name in session.routes.topics:
+    request = ChangeRequest(update_topic=pb.UpdateTopicRequest(topic=to_wire(name, options), update_mask=mask))
+    response, effects = await _changes.send(session, request, dry_run, confirm)
+    _log_warnings(response.topic.warnings)
+    topic = replace(_from_wire(response.topic), effects=effects)
+    if name in session.routes.topics and not dry_run:
         await session.routes.lookup(name, topic.partitions - 1)
     return topic
 
 
-async def delete(session: Session, name: str, missing_ok: bool) -> None:
-    request = pb.DeleteTopicRequest(topic=_check.name("topic", name))
+async def delete(session: Session, name: str, missing_ok: bool, dry_run: bool, confirm: Confirm) -> Changed:
+    request = ChangeRequest(delete_topic=pb.DeleteTopicRequest(topic=_check.name("topic", name)))
     _check.flag("missing_ok", missing_ok)
+    effects: list[Effect] = []
     try:
         # A retry could delete a topic that another client has recreated.
-        await session.transport.call_any("Admin/DeleteTopic", request, pb.DeleteTopicResponse, idempotent=False)
+        _, effects = await _changes.send(session, request, dry_run, confirm, idempotent=False)
     except NotFoundError:
         if not missing_ok:
             raise
-    session.routes.forget(name)
+    if not dry_run:
+        session.routes.forget(name)
+    return Changed(effects=effects)
 
 
 async def check_usage(session: Session, name: str, expression: str | None = None, delay_ms: int | None = None) -> None:
@@ -113,7 +122,7 @@ def _log_warnings(warnings: pb.Warnings) -> None:
         log.warning("%s", message)
 
 
-def _to_wire(name: str, options: TopicOptions) -> pb.Topic:
+def to_wire(name: str, options: TopicOptions) -> pb.Topic:
     _check.keywords(options, TopicOptions)
     labels = options.get("labels", {})
     if not isinstance(labels, Mapping) or not all(isinstance(text, str) for label in labels.items() for text in label):

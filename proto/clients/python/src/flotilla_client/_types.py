@@ -33,6 +33,7 @@ JobState = Literal[
     "unspecified",
 ]
 QueueState = Literal["idle", "active", "paused", "failing", "unspecified"]
+EffectKind = Literal["topic", "records", "queue", "jobs", "dead_letters", "offsets", "schedule", "protection", "unspecified"]
 
 ROUTING_KEY = "routing-key"
 
@@ -168,8 +169,46 @@ Jobs = Job | Iterable[Job]
 
 
 @dataclass(frozen=True, kw_only=True)
+class Effect:
+    """Something that a change deletes, or a protection that it ends.
+
+    Attributes:
+        id: Identifies it in a confirmation, regardless of its count.
+        kind: "unspecified" for a kind that is newer than this package.
+        name: The affected topic, group or schedule. None if the caller may not see it.
+        topic: The topic in which it is affected, if any.
+        count: The number of records, jobs, dead letters or offsets. None if the kind has none, or if it is unknown.
+        exact: Whether `count` is exact instead of an upper bound.
+        needs_confirmation: Whether it goes beyond what the call names.
+        message: A phrase that completes "this will".
+    """
+
+    id: str
+    kind: EffectKind
+    name: str | None
+    topic: str | None
+    count: int | None
+    exact: bool
+    needs_confirmation: bool
+    message: str
+
+
+Confirm = bool | Sequence[Effect]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Changed:
+    """What a call has deleted or, in a dry run, would delete."""
+
+    effects: Sequence[Effect]
+
+
+@dataclass(frozen=True, kw_only=True)
 class Topic:
-    """A topic with its effective settings, as in `TopicOptions`. Durations are in seconds. None means unlimited or disabled."""
+    """A topic with its effective settings, as in `TopicOptions`. Durations are in seconds. None means unlimited or disabled.
+
+    Only `Client.update_topic` sets `effects`.
+    """
 
     name: str
     id: str
@@ -181,11 +220,15 @@ class Topic:
     dedup_window: float | None
     labels: Mapping[str, str]
     cleanup: Cleanup = "delete"
+    effects: Sequence[Effect] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True, kw_only=True)
 class QueueGroup:
-    """A queue group with its effective policy, as in `QueueGroupOptions`. Durations are in seconds."""
+    """A queue group with its effective policy, as in `QueueGroupOptions`. Durations are in seconds.
+
+    Only `Client.configure_queue_group` sets `effects`.
+    """
 
     name: str
     topics: Sequence[str]
@@ -206,6 +249,7 @@ class QueueGroup:
     max_rate: Rate | None = None
     canary_percent: float | None = None
     settings: Mapping[str, str] = field(default_factory=dict)
+    effects: Sequence[Effect] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -380,6 +424,7 @@ class QueueDeletion:
 
     deleted_topics: Sequence[str]
     kept_topics: Mapping[str, str]
+    effects: Sequence[Effect] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True, kw_only=True)

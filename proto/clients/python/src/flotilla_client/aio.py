@@ -47,6 +47,8 @@ from ._transactions.producer import TransactionalCore
 from ._transactions.transaction import TransactionCore
 from ._types import (
     Cancellation,
+    Changed,
+    Confirm,
     Data,
     DeadLetter,
     Duration,
@@ -126,6 +128,9 @@ class Client(_Closeable[Session]):
     If a send has failed and no call has raised its error, the process exits with code 1.
 
     In the calls for queue groups, `group` defaults to the name of the topic.
+
+    A change that would delete more than it names raises `InvalidArgumentError`, unless `confirm` is True or lists all its
+    effects. With `dry_run`, it changes nothing, and the result has those `effects`.
     """
 
     def queue(self, name: str) -> "Queue":
@@ -202,26 +207,33 @@ class Client(_Closeable[Session]):
         """Returns all topics that the caller may describe."""
         return await self._core.call(_topics.list_all, self._core)
 
-    async def update_topic(self, topic: str, **options: Unpack[TopicOptions]) -> Topic:
+    async def update_topic(
+        self, topic: str, *, dry_run: bool = False, confirm: Confirm = False, **options: Unpack[TopicOptions]
+    ) -> Topic:
         """Changes the given settings. Adding partitions changes the mapping of keys to partitions."""
-        return await self._core.call(_topics.update, self._core, topic, options)
+        return await self._core.call(_topics.update, self._core, topic, options, dry_run, confirm)
 
-    async def delete_topic(self, topic: str, *, missing_ok: bool = False) -> None:
-        """Deletes a topic and all its records."""
-        await self._core.call(_topics.delete, self._core, topic, missing_ok)
+    async def delete_topic(
+        self, topic: str, *, missing_ok: bool = False, dry_run: bool = False, confirm: Confirm = False
+    ) -> Changed:
+        """Deletes a topic and all its records. Its queue groups, dead letters, offsets and schedules need `confirm`."""
+        return await self._core.call(_topics.delete, self._core, topic, missing_ok, dry_run, confirm)
 
     async def list_offsets(self, topic: str, at: Literal["earliest", "latest"] | datetime = "latest") -> dict[int, int]:
         """Returns the offset in each partition at which a read-committed reader with this `start` would begin."""
         return await self._core.call(_offsets.of_topic, self._core, topic, at)
 
     async def configure_queue_group(
-        self, topics: str | Iterable[str], *, group: str | None = None, **options: Unpack[QueueGroupOptions]
+        self,
+        topics: str | Iterable[str],
+        *,
+        group: str | None = None,
+        dry_run: bool = False,
+        confirm: Confirm = False,
+        **options: Unpack[QueueGroupOptions],
     ) -> QueueGroup:
-        """Creates a queue group in these topics if necessary, and changes the given settings. See `QueueGroupOptions`.
-
-        It reads the policy and then replaces it, so it can overwrite a concurrent change.
-        """
-        return await self._core.call(_groups.configure, self._core, _check.topics(topics), group, options)
+        """Creates a queue group in these topics if necessary, and changes the given settings. See `QueueGroupOptions`."""
+        return await self._core.call(_groups.configure, self._core, _check.topics(topics), group, options, dry_run, confirm)
 
     async def describe_queue_group(self, group: str) -> QueueGroup:
         """Returns a queue group with its policy, or raises `NotFoundError`."""
@@ -367,9 +379,9 @@ class Client(_Closeable[Session]):
         """Produces a schedule's record now, in addition to its regular times. Returns its partition and offset."""
         return await self._core.call(_schedules.run, self._core, name)
 
-    async def delete_schedule(self, name: str) -> None:
+    async def delete_schedule(self, name: str, *, dry_run: bool = False, confirm: Confirm = False) -> Changed:
         """Deletes a schedule. Its records remain."""
-        await self._core.call(_schedules.delete, self._core, name)
+        return await self._core.call(_schedules.delete, self._core, name, dry_run, confirm)
 
 
 class Queue:
@@ -378,12 +390,13 @@ class Queue:
     def __init__(self, client: Client, name: str) -> None:
         self._client, self._session, self._name = client, client._core, _check.name("name", name)
 
-    async def create(self, **options: Unpack[QueueOptions]) -> None:
+    async def create(self, *, dry_run: bool = False, confirm: Confirm = False, **options: Unpack[QueueOptions]) -> Changed:
         """Creates the topic and the group, unless they exist. See `QueueOptions`.
 
-        An existing one is not changed, and a warning names the given settings that differ.
+        An existing one is not changed, and a warning names the given settings that differ. A group that a worker has created
+        gets the given settings.
         """
-        await self._session.call(_queues.create, self._session, self._name, options)
+        return await self._session.call(_queues.create, self._session, self._name, options, dry_run, confirm)
 
     async def send(
         self,
@@ -440,16 +453,18 @@ class Queue:
         """Ends a pause."""
         await self._session.call(_queues.set_paused_until, self._session, self._name, None)
 
-    async def purge(self) -> None:
+    async def purge(self, *, dry_run: bool = False, confirm: Confirm = False) -> Changed:
         """Skips all unsettled jobs, including delayed and retrying ones. Dead letters and other groups are not affected."""
-        await self._session.call(_queues.purge, self._session, self._name)
+        return await self._session.call(_queues.purge, self._session, self._name, dry_run, confirm)
 
-    async def delete(self, *, force: bool = False, missing_ok: bool = False) -> QueueDeletion:
-        """Deletes the group, and also the topic and the dead letters unless another group uses them.
+    async def delete(
+        self, *, force: bool = False, missing_ok: bool = False, dry_run: bool = False, confirm: Confirm = False
+    ) -> QueueDeletion:
+        """Deletes the group, and also its dead letters and the topic that `create` made for it, unless another group uses them.
 
         Without `force`, it fails while the queue has workers or running jobs.
         """
-        return await self._session.call(_queues.delete, self._session, self._name, force, missing_ok)
+        return await self._session.call(_queues.delete, self._session, self._name, force, missing_ok, dry_run, confirm)
 
 
 class _Sender(Generic[_W]):

@@ -5,10 +5,10 @@ import { type Timestamp, timestampMs } from "@bufbuild/protobuf/wkt";
 import * as check from "../check.js";
 import { amend, FlotillaError, invalid, unavailable } from "../errors.js";
 import * as pb from "../generated/flotilla/v1/queue_pb.js";
+import { hadNoEffect } from "../net/retry.js";
 import type { Transport } from "../net/transport.js";
 import type { ListDeadLettersOptions, PurgeOptions, ReplayOptions } from "../options.js";
 import { ConsumedRecord } from "../records.js";
-import { hadNoEffect } from "../topics.js";
 
 const PAGE_SIZE = 100;
 const { listDeadLetters, purgeDeadLetters, replayDeadLetters } = pb.Queue.method;

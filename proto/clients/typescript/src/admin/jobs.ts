@@ -5,6 +5,7 @@ import * as check from "../check.js";
 import { createError, invalid } from "../errors.js";
 import { Job_State, Queue, type Job as WireJob } from "../generated/flotilla/v1/queue_pb.js";
 import { withJson } from "../json.js";
+import { atMostOnce, isTransient } from "../net/retry.js";
 import type {
   CancelOptions,
   GetJobOptions,
@@ -15,7 +16,6 @@ import type {
 } from "../options.js";
 import { addressOf } from "../records.js";
 import type { Session } from "../session.js";
-import { atMostOnce, isTransient } from "../topics.js";
 
 const STATES = [
   "waiting",

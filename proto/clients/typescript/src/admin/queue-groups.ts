@@ -2,17 +2,21 @@
 
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import * as check from "../check.js";
-import { createError, invalid, NotFoundError } from "../errors.js";
+import { createError } from "../errors.js";
 import { type Group, Groups, GroupType } from "../generated/flotilla/v1/groups_pb.js";
-import { QueuePolicy_Order, type QueuePolicy as WirePolicy } from "../generated/flotilla/v1/queue_pb.js";
+import { QueuePolicy_Order } from "../generated/flotilla/v1/queue_pb.js";
 import type { RetryOptions } from "../net/retry.js";
 import type { Transport } from "../net/transport.js";
-import type { CallOptions, QueueGroupOptions } from "../options.js";
+import type { CallOptions, ChangeOptions, QueueGroupOptions } from "../options.js";
 import { DEFAULT_LEASE_MS, LEASE_MAX_MS } from "../queue/messages.js";
-import { differences, isTransient } from "../topics.js";
+import { differences } from "../topics.js";
+import * as changes from "./changes.js";
 
 type QueueSettings = {
-  readonly [K in Exclude<keyof QueueGroupOptions, "group" | "signal">]-?: Exclude<QueueGroupOptions[K], undefined>;
+  readonly [K in Exclude<keyof QueueGroupOptions, "group" | keyof ChangeOptions>]-?: Exclude<
+    QueueGroupOptions[K],
+    undefined
+  >;
 };
 
 /** A queue group with its effective settings. */
@@ -23,8 +27,6 @@ export interface QueueGroup extends QueueSettings {
   readonly settings: Readonly<Record<string, string>>;
 }
 
-/** In the other fields of a policy, 0 selects the default. */
-const DEFAULT_JITTER = 0.2;
 const BACKOFF_MAX_MS = 7 * check.DAY_MS;
 const RATE_RULES = { records: check.integer(1, 1_000_000_000), periodMs: check.integer(1, check.DAY_MS) };
 
@@ -53,16 +55,20 @@ export const POLICY_RULES: check.Rules<Omit<QueueGroupOptions, "group">> = {
     check.rule('an object such as { hold_retention: "false" }', check.isPlainObject)(name, settings);
     for (const [key, value] of Object.entries(settings as object)) check.nullable(check.text)(`${name}.${key}`, value);
   },
-  signal: check.signal,
+  ...changes.CHANGE_RULES,
 };
 
-const UPDATE_PATHS = {
-  filter: "filter",
-  maxRate: "max_rate",
-  canaryPercent: "canary_percent",
-  priorityBy: "priority_by",
-  fairBy: "fair_by",
-  maxInFlightPerTenant: "max_in_flight_per_tenant",
+const POLICY_FIELDS = {
+  leaseMs: "lease_duration",
+  maxDeliveries: "max_deliveries",
+  maxInFlight: "max_in_flight",
+  order: "order",
+  backoffMs: "backoff.initial",
+  backoffMaxMs: "backoff.max",
+  backoffMultiplier: "backoff.multiplier",
+  backoffJitter: "backoff.jitter",
+  deadLetterTopic: "dead_letter_topic",
+  deadLetterCopyValue: "dead_letter_copy_value",
 };
 
 /** @internal */
@@ -70,58 +76,36 @@ export async function configure(
   transport: Transport,
   topics: string | readonly string[],
   options: QueueGroupOptions,
-): Promise<QueueGroup> {
+): Promise<QueueGroup & changes.Changed> {
   const names = check.topics(topics);
   check.options(options, { group: check.group, ...POLICY_RULES });
-  checkBackoff(options);
   const group = check.queueGroup(options.group, names);
-  const { filter, maxRate, canaryPercent, signal } = options;
-  // The request replaces the whole policy.
-  const current = await get(transport, group, { signal }).catch((error: unknown) => {
-    if (!(error instanceof NotFoundError)) throw error;
-  });
-  const { paths, settings } = changesOf(options);
-  const request = {
-    group: {
-      groupId: group,
-      groupType: GroupType.QUEUE,
-      topics: names,
-      queuePolicy: mergePolicy(current?.queuePolicy, options),
-      filter: filter ? { expression: filter } : undefined,
-      maxRate: maxRate ? { records: BigInt(maxRate.records), period: durationFromMs(maxRate.periodMs) } : undefined,
-      canaryPercent: canaryPercent ?? undefined,
-      priorityBy: options.priorityBy ?? "",
-      fairBy: options.fairBy ?? "",
-      maxInFlightPerTenant: options.maxInFlightPerTenant ?? 0,
-      queueSettings: Object.fromEntries(settings.filter((entry): entry is [string, string] => entry[1] !== null)),
-    },
-    updateMask: { paths: ["queue_policy", ...paths, ...settings.map(([name]) => `queue_settings.${name}`)] },
-  };
-  const updated = await transport.callAny(`configure group ${group}`, Groups.method.updateGroup, request, {
-    signal,
-    shouldRetry: isTransient,
-  });
-  for (const { message } of updated.warnings) transport.warn(message);
-  return fromWire(updated);
+  const change = { case: "updateQueue", value: toWire(group, names, options) } as const;
+  return fromResponse(transport, await changes.send(transport, `configure group ${group}`, change, options));
 }
 
-/** @internal */
-export function checkBackoff({ backoffMs = 0, backoffMaxMs = Infinity }: QueueGroupOptions): void {
-  if (backoffMaxMs < backoffMs) {
-    throw invalid(`invalid backoffMaxMs ${backoffMaxMs}: pass at least the backoffMs of ${backoffMs}`);
-  }
+/** @internal Also logs the node's warnings. */
+export function fromResponse(
+  transport: Transport,
+  { effects, result }: changes.Response,
+): QueueGroup & changes.Changed {
+  const group = result.value as Group;
+  for (const { message } of group.warnings) transport.warn(message);
+  return { ...fromWire(group), effects };
 }
 
 /** @internal */
 export function warnOfDifferences(transport: Transport, existing: QueueGroup, options: QueueGroupOptions): void {
   const hasSameFilter = withoutSpacing(existing.filter) === withoutSpacing(options.filter);
-  const skipped = ["settings", "signal", ...(hasSameFilter ? ["filter"] : [])];
+  const skipped = ["settings", ...Object.keys(changes.CHANGE_RULES), ...(hasSameFilter ? ["filter"] : [])];
   const names = Object.keys(POLICY_RULES).filter((name) => !skipped.includes(name));
+  const overriding = ownSettings(options);
   const found = differences([
     ...(names as (keyof QueueSettings)[]).map((name) => [name, existing[name], options[name]] as const),
-    ...changesOf(options).settings.map(
-      ([name, value]) => [`settings.${name}`, existing.settings[name] ?? null, value] as const,
-    ),
+    ...Object.entries(options.settings ?? {})
+      .filter(([name]) => !Object.hasOwn(overriding, name))
+      .map(([name, value]) => [`settings.${name}`, existing.settings[name] ?? null, value] as const),
+    ["topics", existing.topics, existing.topics.includes(existing.name) ? undefined : [existing.name]],
   ]);
   if (found) {
     transport.warn(`queue ${existing.name} already exists and was not changed: ${found}; use configureQueueGroup`);
@@ -146,15 +130,20 @@ async function get(transport: Transport, groupId: string, options: RetryOptions)
   throw createError("GROUP_TYPE_MISMATCH", `group ${groupId} is a consumer group: pass the name of a queue group`);
 }
 
-/** The fields outside the policy that the options set, and the settings that no option overrides. */
-function changesOf(options: QueueGroupOptions) {
-  const paths = Object.entries(UPDATE_PATHS).flatMap(([key, path]) =>
-    options[key as keyof QueueGroupOptions] === undefined ? [] : [path],
+/** The settings that are given by their own options, as text. */
+function ownSettings(options: QueueGroupOptions): Record<string, string | null> {
+  const { maxRate, canaryPercent } = options;
+  const settings = Object.entries({
+    filter: options.filter,
+    max_rate: maxRate && `${maxRate.records}/${maxRate.periodMs}ms`,
+    canary: typeof canaryPercent === "number" ? `${canaryPercent}%` : canaryPercent,
+    priority_by: options.priorityBy,
+    fair_by: options.fairBy,
+    max_in_flight_per_tenant: options.maxInFlightPerTenant,
+  });
+  return Object.fromEntries(
+    settings.flatMap(([name, value]) => (value === undefined ? [] : [[name, value?.toString() ?? null]])),
   );
-  const settings = Object.entries(options.settings ?? {}).filter(
-    ([name]) => !paths.includes(name === "canary" ? UPDATE_PATHS.canaryPercent : name),
-  );
-  return { paths, settings };
 }
 
 /** Nodes reformat a filter. */
@@ -162,23 +151,30 @@ function withoutSpacing(expression: string | null | undefined): string {
   return expression?.replace(/("(?:\\.|[^"\\])*")|\s/g, "$1") ?? "";
 }
 
-function mergePolicy(current: WirePolicy | undefined, options: QueueGroupOptions) {
-  const { backoffMs, backoffMaxMs, order, deadLetterTopic } = options;
+/** @internal */
+export function toWire(groupId: string, topics: string[], options: QueueGroupOptions) {
   const time = (ms: number | undefined) => (ms === undefined ? undefined : durationFromMs(Math.ceil(ms)));
-  return {
-    leaseDuration: time(options.leaseMs) ?? current?.leaseDuration,
-    maxDeliveries: options.maxDeliveries ?? current?.maxDeliveries,
-    maxInFlight: options.maxInFlight ?? current?.maxInFlight,
-    order: order ? { none: QueuePolicy_Order.NONE, key: QueuePolicy_Order.KEY }[order] : current?.order,
+  const policy = {
+    leaseDuration: time(options.leaseMs),
+    maxDeliveries: options.maxDeliveries,
+    maxInFlight: options.maxInFlight,
+    order: options.order && { none: QueuePolicy_Order.NONE, key: QueuePolicy_Order.KEY }[options.order],
     backoff: {
-      initial: time(backoffMs) ?? current?.backoff?.initial,
-      max: time(backoffMaxMs) ?? current?.backoff?.max,
-      multiplier: options.backoffMultiplier ?? current?.backoff?.multiplier,
-      jitter: options.backoffJitter ?? current?.backoff?.jitter ?? DEFAULT_JITTER,
+      initial: time(options.backoffMs),
+      max: time(options.backoffMaxMs),
+      multiplier: options.backoffMultiplier,
+      jitter: options.backoffJitter,
     },
-    deadLetterTopic: deadLetterTopic === null ? "" : (deadLetterTopic ?? current?.deadLetterTopic),
-    deadLetterCopyValue: options.deadLetterCopyValue ?? current?.deadLetterCopyValue,
+    deadLetterTopic: options.deadLetterTopic ?? undefined,
+    deadLetterCopyValue: options.deadLetterCopyValue,
   };
+  const policyFields = Object.entries(POLICY_FIELDS).flatMap(([option, field]) =>
+    options[option as keyof QueueGroupOptions] === undefined ? [] : [field],
+  );
+  // An empty text restores the default.
+  const texts = Object.entries({ ...options.settings, ...ownSettings(options) });
+  const settings = Object.fromEntries(texts.map(([name, text]) => [name, text ?? ""]));
+  return { groupId, topics, policy, policyFields, settings };
 }
 
 function fromWire(group: Group): QueueGroup {
@@ -194,7 +190,7 @@ function fromWire(group: Group): QueueGroup {
     backoffMs: time(policy?.backoff?.initial),
     backoffMaxMs: time(policy?.backoff?.max),
     backoffMultiplier: policy?.backoff?.multiplier ?? 0,
-    backoffJitter: policy?.backoff?.jitter ?? DEFAULT_JITTER,
+    backoffJitter: policy?.backoff?.jitter ?? 0,
     deadLetterTopic: policy?.deadLetterTopic || null,
     deadLetterCopyValue: policy?.deadLetterCopyValue ?? true,
     filter: filter?.expression ?? null,

@@ -2,14 +2,20 @@
 
 import { durationMs, timestampDate, timestampFromMs } from "@bufbuild/protobuf/wkt";
 import * as check from "../check.js";
-import { amend, createError, NotFoundError } from "../errors.js";
-import { Groups } from "../generated/flotilla/v1/groups_pb.js";
-import { Queue, QueueOverview_State, type QueueOverview as WireOverview } from "../generated/flotilla/v1/queue_pb.js";
+import { AlreadyExistsError, amend, createError, NotFoundError } from "../errors.js";
+import { Groups, type SeekGroupResponse } from "../generated/flotilla/v1/groups_pb.js";
+import {
+  type DeleteQueueResponse,
+  Queue,
+  QueueOverview_State,
+  type QueueOverview as WireOverview,
+} from "../generated/flotilla/v1/queue_pb.js";
 import { fromWire as errorFromWire } from "../net/status.js";
 import type { Transport } from "../net/transport.js";
-import type { CallOptions, DeleteQueueOptions, PauseOptions, QueueOptions } from "../options.js";
+import type { CallOptions, ChangeOptions, DeleteQueueOptions, PauseOptions, QueueOptions } from "../options.js";
 import type { Session } from "../session.js";
 import * as topics from "../topics.js";
+import * as changes from "./changes.js";
 import * as queueGroups from "./queue-groups.js";
 
 const STATES = ["idle", "active", "paused", "failing"] as const;
@@ -49,27 +55,37 @@ export interface QueueOverview {
   readonly partial: boolean;
 }
 
-export interface QueueDeletion {
+export interface QueueDeletion extends changes.Changed {
   readonly deletedTopics: readonly string[];
   /** The topics that remain, each with the reason. */
   readonly keptTopics: Readonly<Record<string, string>>;
 }
 
 /** @internal */
-export async function create(session: Session, name: string, options: QueueOptions): Promise<void> {
+export async function create(session: Session, name: string, options: QueueOptions): Promise<changes.Changed> {
   check.options(options, { ...topics.TOPIC_RULES, ...queueGroups.POLICY_RULES });
-  const pick = (rules: object) =>
-    Object.fromEntries(Object.entries(options).filter(([key]) => Object.hasOwn(rules, key)));
-  const { transport } = session;
-  const { signal } = options;
-  const policy = pick(queueGroups.POLICY_RULES);
-  queueGroups.checkBackoff(policy);
-  const existing = await queueGroups.read(transport, name, { signal }).catch((error: unknown) => {
-    if (!(error instanceof NotFoundError)) throw error;
-  });
-  await topics.create(session, name, { ...pick(topics.TOPIC_RULES), existOk: true });
-  if (existing) queueGroups.warnOfDifferences(transport, existing, policy);
-  if (!existing?.topics.includes(name)) await queueGroups.configure(transport, name, existing ? { signal } : policy);
+  const { transport, routes } = session;
+  const value = { queue: queueGroups.toWire(name, [], options), topic: topics.toWire(name, options) };
+  let effects: readonly changes.Effect[] = [];
+  try {
+    const response = await changes.send(transport, `create queue ${name}`, { case: "createQueue", value }, options);
+    ({ effects } = queueGroups.fromResponse(transport, response));
+    if (!options.dryRun) routes.forget(name);
+  } catch (error) {
+    if (!(error instanceof AlreadyExistsError)) throw error;
+    queueGroups.warnOfDifferences(
+      transport,
+      await queueGroups.read(transport, name, { signal: options.signal }),
+      options,
+    );
+  }
+  if (topics.givenSettings(options).length > 0) {
+    await topics.compare(session, name, options).catch((error: unknown) => {
+      // There may be no such topic after a dry run, or if the queue reads others.
+      if (!(error instanceof NotFoundError)) throw error;
+    });
+  }
+  return { effects };
 }
 
 /** @internal */
@@ -117,17 +133,12 @@ export async function setPausedUntil(
 }
 
 /** @internal */
-export async function purge(transport: Transport, name: string, options: CallOptions): Promise<void> {
-  // The request would also apply to a consumer group.
-  await queueGroups.describe(transport, name, options);
-  // A retry after an unknown outcome could skip jobs that were sent after the purge.
-  const { errors } = await transport.callAny(
-    `purge queue ${name}`,
-    Groups.method.seekGroup,
-    { groupId: name, to: { case: "latest", value: true } },
-    topics.atMostOnce(options.signal),
-  );
-  if (!errors[0]?.error) return;
+export async function purge(transport: Transport, name: string, options: ChangeOptions): Promise<changes.Changed> {
+  check.options(options, changes.CHANGE_RULES);
+  const change = { case: "purgeQueue", value: name } as const;
+  const { effects, result } = await changes.send(transport, `purge queue ${name}`, change, options);
+  const { errors } = result.value as SeekGroupResponse;
+  if (!errors[0]?.error) return { effects };
   const error = errorFromWire(errors[0].error);
   throw amend(error, { message: `${errors.length} partition(s) of queue ${name} were not purged: ${error.message}` });
 }
@@ -138,19 +149,16 @@ export async function remove(
   name: string,
   options: DeleteQueueOptions,
 ): Promise<QueueDeletion> {
-  check.options(options, { force: check.boolean, missingOk: check.boolean, signal: check.signal });
+  check.options(options, { force: check.boolean, missingOk: check.boolean, ...changes.CHANGE_RULES });
   try {
-    const { deletedTopics, keptTopics } = await transport.callAny(
-      `delete queue ${name}`,
-      Queue.method.deleteQueue,
-      { groupId: name, force: options.force },
-      topics.atMostOnce(options.signal),
-    );
-    for (const topic of deletedTopics) routes.forget(topic);
-    return { deletedTopics, keptTopics: { ...keptTopics } };
+    const change = { case: "deleteQueue", value: { groupId: name, force: options.force } } as const;
+    const { effects, result } = await changes.send(transport, `delete queue ${name}`, change, options);
+    const { deletedTopics, keptTopics } = result.value as DeleteQueueResponse;
+    if (!options.dryRun) for (const topic of deletedTopics) routes.forget(topic);
+    return { deletedTopics, keptTopics: { ...keptTopics }, effects };
   } catch (error) {
     if (!(options.missingOk && error instanceof NotFoundError)) throw error;
-    return { deletedTopics: [], keptTopics: {} };
+    return { deletedTopics: [], keptTopics: {}, effects: [] };
   }
 }
 

@@ -2,13 +2,13 @@
 
 import { durationFromMs, durationMs, timestampDate } from "@bufbuild/protobuf/wkt";
 import * as check from "../check.js";
-import { createError } from "../errors.js";
 import { Queue } from "../generated/flotilla/v1/queue_pb.js";
 import type { Schedule as WireSchedule } from "../generated/flotilla/v1/schedules_pb.js";
+import { hadNoEffect, isTransient } from "../net/retry.js";
 import type { Transport } from "../net/transport.js";
-import type { CallOptions, ListSchedulesOptions, ScheduleOptions } from "../options.js";
+import type { CallOptions, ChangeOptions, ListSchedulesOptions, ScheduleOptions } from "../options.js";
 import { checkValue, headersOf, RECORD_RULES } from "../produce/record.js";
-import { hadNoEffect, isTransient } from "../topics.js";
+import * as changes from "./changes.js";
 
 /** A recurring schedule. Only its creator and the readers of its topic see its key, value and headers. */
 export interface Schedule {
@@ -66,17 +66,9 @@ export async function create(transport: Transport, name: string, options: Schedu
     headers: headersOf(options).map(([key, value]) => ({ key, value })),
     expireAfter: expireAfterMs === undefined ? undefined : durationFromMs(Math.ceil(expireAfterMs)),
   };
-  const call = (validateOnly: boolean) => {
-    const request = { schedule, validateOnly, replace };
-    const retry = { signal, shouldRetry: validateOnly || replace ? isTransient : hadNoEffect };
-    return transport.callAny(`create schedule ${name}`, Queue.method.createSchedule, request, retry);
-  };
-  // An older node would create the schedule without the expiry.
-  if (schedule.expireAfter && !(await call(true)).expireAfter) {
-    const message = "the node does not support expireAfterMs: upgrade the cluster to feature level 16";
-    throw createError("UNSUPPORTED_VERSION", message);
-  }
-  return fromWire(await call(dryRun));
+  const request = { schedule, validateOnly: dryRun, replace };
+  const retry = { signal, shouldRetry: dryRun || replace ? isTransient : hadNoEffect };
+  return fromWire(await transport.callAny(`create schedule ${name}`, Queue.method.createSchedule, request, retry));
 }
 
 /** @internal */
@@ -122,9 +114,11 @@ export async function run(
 }
 
 /** @internal */
-export async function remove(transport: Transport, name: string, options: CallOptions): Promise<void> {
-  const retry = { signal: signalOf(name, options), shouldRetry: hadNoEffect };
-  await transport.callAny(`delete schedule ${name}`, Queue.method.deleteSchedule, { name }, retry);
+export async function remove(transport: Transport, name: string, options: ChangeOptions): Promise<changes.Changed> {
+  check.name("name", name);
+  check.options(options, changes.CHANGE_RULES);
+  const change = { case: "deleteSchedule", value: { name } } as const;
+  return { effects: (await changes.send(transport, `delete schedule ${name}`, change, options)).effects };
 }
 
 /** Validates the arguments of a call for one schedule. */

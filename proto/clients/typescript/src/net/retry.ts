@@ -65,3 +65,17 @@ export class Backoff {
     }
   }
 }
+
+/** Only an operator can add nodes or raise a limit, so waiting for that would only delay the error. */
+export function isTransient(error: FlotillaError): boolean {
+  return error.retriable && !["NOT_ENOUGH_REPLICAS", "QUOTA_EXCEEDED"].includes(error.reason);
+}
+
+export function hadNoEffect(error: FlotillaError): boolean {
+  return isTransient(error) && !error.outcomeUnknown;
+}
+
+/** For a request that must not be repeated after an unknown outcome. */
+export function atMostOnce(signal: AbortSignal | undefined): RetryOptions {
+  return { signal, shouldRetry: hadNoEffect, attemptTimeoutMs: Infinity };
+}

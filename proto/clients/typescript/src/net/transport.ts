@@ -258,7 +258,7 @@ export class Transport {
     if (clusterId) headers.set(CLUSTER_ID, clusterId);
     if (forward) headers.set(FORWARD, "true");
     // Background calls inherit an unrelated context, and a produce request has its context in the message.
-    if (method.parent.name === "Admin") {
+    if (["Admin", "Changes"].includes(method.parent.name)) {
       // gRPC throws on other characters, which a `TraceState` of the application may contain.
       for (const [name, value] of Object.entries(traceHeaders())) if (/^[ -~]+$/.test(value)) headers.set(name, value);
     }

@@ -2,12 +2,14 @@
 
 import { types } from "node:util";
 import { queueDepth } from "../admin/backlog.js";
+import type { Changed } from "../admin/changes.js";
 import * as jobs from "../admin/jobs.js";
 import * as queues from "../admin/queues.js";
 import * as check from "../check.js";
 import { describe, invalid } from "../errors.js";
 import type {
   CallOptions,
+  ChangeOptions,
   DeleteQueueOptions,
   JobOptions,
   JobPosition,
@@ -45,9 +47,9 @@ export class Queue {
 
   /**
    * Creates the topic and the group, unless they exist. An existing one is not changed, and a warning names the given
-   * settings that differ.
+   * settings that differ. A group that a worker has created gets the given settings.
    */
-  create(options: QueueOptions = {}): Promise<void> {
+  create(options: QueueOptions = {}): Promise<Changed> {
     return queues.create(this.#owner.session, this.#name, options);
   }
 
@@ -97,11 +99,11 @@ export class Queue {
   }
 
   /** Skips all unsettled jobs, including delayed and retrying ones. Dead letters and other groups are not affected. */
-  purge(options: CallOptions = {}): Promise<void> {
+  purge(options: ChangeOptions = {}): Promise<Changed> {
     return queues.purge(this.#owner.session.transport, this.#name, options);
   }
 
-  /** Deletes the group, and also the topic and the dead letters unless another group uses them. */
+  /** Deletes the group, and also its dead letters and the topic that `create` made, unless another group uses them. */
   delete(options: DeleteQueueOptions = {}): Promise<queues.QueueDeletion> {
     return queues.remove(this.#owner.session, this.#name, options);
   }

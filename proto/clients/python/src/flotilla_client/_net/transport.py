@@ -20,8 +20,9 @@ from .settings import Settings
 M = TypeVar("M", bound=Message)
 
 _CONNECT_TIMEOUT = 2
+_ADMINISTRATIVE = ("Admin/", "Changes/")
 # The calls that continue the application's trace. A produce request has its context in the message.
-_TRACED = ("Admin/", "Groups/CommitOffsets")
+_TRACED = (*_ADMINISTRATIVE, "Groups/CommitOffsets")
 # By default, a node serves 256 calls per connection. Further ones would wait behind long polls.
 _CALLS_PER_CHANNEL = 100
 _FORWARD = ("flotilla-forward", "true")
@@ -60,7 +61,9 @@ class Transport:
                 return await self.call(self.preferred, method, request, response, timeout)
             except FlotillaError as error:
                 # Only an operator can add nodes or raise a limit, so waiting would only delay the error.
-                needs_operator = error.reason in ("NOT_ENOUGH_REPLICAS", "QUOTA_EXCEEDED") and method.startswith("Admin/")
+                needs_operator = error.reason in ("NOT_ENOUGH_REPLICAS", "QUOTA_EXCEEDED") and method.startswith(
+                    _ADMINISTRATIVE
+                )
                 if needs_operator or (error.outcome_unknown and not idempotent):
                     raise
                 await backoff.retry(error)

@@ -2,92 +2,77 @@
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from google.protobuf.duration_pb2 import Duration
-from google.protobuf.field_mask_pb2 import FieldMask
 
-from .. import _check, _topics
-from .._errors import InvalidArgumentError, NotFoundError, UnavailableError
+from .. import _changes, _check, _topics
+from .._errors import InvalidArgumentError, UnavailableError
 from .._net import status
 from .._net.retry import Backoff
 from .._options import QueueGroupOptions
 from .._proto import groups_pb2
 from .._proto import queue_pb2 as pb
+from .._proto.changes_pb2 import ChangeRequest, QueueChange
 from .._runtime import log
 from .._session import Session
-from .._types import QueueDepth, QueueGroup, Rate, TopicPartition
+from .._types import Confirm, QueueDepth, QueueGroup, Rate, TopicPartition
 from .leases import LEASE_MAX
 
-# On the wire, 0 means no jitter instead of the default.
-_DEFAULT_JITTER = 0.2
 _ORDERS = {"none": pb.QueuePolicy.ORDER_NONE, "key": pb.QueuePolicy.ORDER_KEY}
-_GROUP_FIELDS = ("max_rate", "canary_percent", "priority_by", "fair_by", "max_in_flight_per_tenant")
+_POLICY_FIELDS = {
+    "lease": "lease_duration",
+    "backoff": "backoff.initial",
+    **{f"backoff_{name}": f"backoff.{name}" for name in ("max", "multiplier", "jitter")},
+    **{name: name for name in ("max_deliveries", "max_in_flight", "order", "dead_letter_topic", "dead_letter_copy_value")},
+}
 _STATES = ("available", "acquired", "delayed", "blocked", "archiving", "in_transaction")
 
 
-async def configure(session: Session, topics: list[str], name: str | None, options: QueueGroupOptions) -> QueueGroup:
+async def configure(
+    session: Session, topics: list[str], name: str | None, options: QueueGroupOptions, dry_run: bool, confirm: Confirm
+) -> QueueGroup:
     _check.keywords(options, QueueGroupOptions)
-    name = _check.queue_group(name, topics)
-    return await update(session, update_request(await find(session, name), topics, name, options))
+    change = to_wire(_check.queue_group(name, topics), topics, options)
+    return await send(session, ChangeRequest(update_queue=change), dry_run, confirm)
 
 
-def update_request(
-    existing: groups_pb2.Group | None, topics: list[str], name: str, options: QueueGroupOptions
-) -> groups_pb2.UpdateGroupRequest:
-    group = groups_pb2.Group(group_id=name, group_type=groups_pb2.GROUP_TYPE_QUEUE, topics=topics)
-    if existing:
-        group.queue_policy.CopyFrom(existing.queue_policy)
-    else:
-        group.queue_policy.backoff.jitter = _DEFAULT_JITTER
-    _apply(group.queue_policy, options)
-    mask = FieldMask(paths=["queue_policy"])
-    if "filter" in options:
-        mask.paths.append("filter")
-        if expression := _check.optional_text("filter", options["filter"]):
-            group.filter.expression = expression
-    group.priority_by = _check.optional_text("priority_by", options.get("priority_by")) or ""
-    group.fair_by = _check.optional_text("fair_by", options.get("fair_by")) or ""
-    if (limit := options.get("max_in_flight_per_tenant")) is not None:
-        group.max_in_flight_per_tenant = _check.integer("max_in_flight_per_tenant", limit, 1, 10_000)
-    if (rate := options.get("max_rate")) is not None:
-        if not isinstance(rate, tuple | list) or len(rate) != 2:
-            raise _check.wrong_type("max_rate", rate, "(records, period), such as (100, 60) for 100 in 60 seconds")
-        group.max_rate.records = _check.integer("the records of max_rate", rate[0], 1, 10**9)
-        group.max_rate.period.FromMilliseconds(round(1000 * _check.seconds("the period of max_rate", rate[1], high=_check.DAY)))
-    if (percent := options.get("canary_percent")) is not None:
-        group.canary_percent = _check.number("canary_percent", percent, 0, 100)
-    mask.paths.extend(field for field in _GROUP_FIELDS if field in options)
-    _add_settings(group, mask, options.get("settings", {}))
-    return groups_pb2.UpdateGroupRequest(group=group, update_mask=mask)
+def to_wire(name: str, topics: list[str], options: Mapping[str, Any]) -> QueueChange:
+    change = QueueChange(group_id=name, topics=topics, settings=_named_settings(options.get("settings", {})))
+    _apply(change.policy, options)
+    for option, value in options.items():
+        if option in _POLICY_FIELDS:
+            change.policy_fields.append(_POLICY_FIELDS[option])
+        elif option != "settings":
+            change.settings["canary" if option == "canary_percent" else option] = _setting_text(option, value)
+    return change
 
 
-async def update(session: Session, request: groups_pb2.UpdateGroupRequest) -> QueueGroup:
-    updated = await session.transport.call_any("Groups/UpdateGroup", request, groups_pb2.Group)
-    for warning in updated.warnings:
+async def send(session: Session, request: ChangeRequest, dry_run: bool, confirm: Confirm) -> QueueGroup:
+    response, effects = await _changes.send(session, request, dry_run, confirm)
+    for warning in response.queue.warnings:
         log.warning("%s", warning.message)
-    return _from_wire(updated)
+    return replace(_from_wire(response.queue), effects=effects)
 
 
 async def describe(session: Session, name: str) -> QueueGroup:
     return _from_wire(_as_queue(await _get(session, name)))
 
 
-async def find(session: Session, name: str) -> groups_pb2.Group | None:
-    try:
-        return _as_queue(await _get(session, name))
-    except NotFoundError:
-        return None
-
-
-def warn_of_differences(existing: groups_pb2.Group, requested: groups_pb2.Group, options: QueueGroupOptions) -> None:
-    actual, wanted = _from_wire(existing), _from_wire(requested)
-    values = {option: (getattr(actual, option), getattr(wanted, option)) for option in options if option != "settings"}
-    if _without_spacing(actual.filter) == _without_spacing(wanted.filter):
+def warn_of_differences(actual: QueueGroup, change: QueueChange, options: Mapping[str, Any]) -> None:
+    policy = _from_wire(groups_pb2.Group(queue_policy=change.policy))
+    wanted = {option: getattr(policy, option) if option in _POLICY_FIELDS else value for option, value in options.items()}
+    if rate := options.get("max_rate"):
+        wanted["max_rate"] = _rate(rate)
+    values = {option: (getattr(actual, option), value) for option, value in wanted.items() if option != "settings"}
+    if _without_spacing(actual.filter) == _without_spacing(options.get("filter")):
         values.pop("filter", None)
     for name, value in options.get("settings", {}).items():
         if _option_of(name) not in options:
             values[f"settings.{name}"] = actual.settings.get(name), value
+    if actual.name not in actual.topics:
+        values["topics"] = actual.topics, [actual.name]
     _topics.warn_of_differences(f"queue {actual.name}", values, "configure_queue_group")
 
 
@@ -166,15 +151,35 @@ def _apply(policy: pb.QueuePolicy, options: Mapping[str, Any]) -> None:
                 policy.dead_letter_copy_value = _check.flag(option, value)
 
 
-def _add_settings(group: groups_pb2.Group, mask: FieldMask, settings: Mapping[str, str | None]) -> None:
+def _named_settings(settings: Mapping[str, str | None]) -> dict[str, str]:
     if not isinstance(settings, Mapping):
         raise _check.wrong_type("settings", settings, 'a mapping such as {"hold_retention": "false"}')
-    own_arguments = set(mask.paths) - {"queue_policy"}
-    for name, value in settings.items():
-        if _option_of(_check.text("the name of a setting", name)) not in own_arguments:
-            mask.paths.append(f"queue_settings.{name}")
-            if value is not None:
-                group.queue_settings[name] = _check.text(f"setting {name}", value)
+    return {
+        _check.text("the name of a setting", name): _check.optional_text(f"setting {name}", value) or ""
+        for name, value in settings.items()
+    }
+
+
+def _setting_text(option: str, value: object) -> str:
+    """An empty text restores the default."""
+    if value is None:
+        return ""
+    match option:
+        case "max_rate":
+            records, period = _rate(value)
+            return f"{records}/{round(1000 * period)}ms"
+        case "canary_percent":
+            return f"{_check.number(option, value, 0, 100)}%"
+        case "max_in_flight_per_tenant":
+            return str(_check.integer(option, value, 1, 10_000))
+    return _check.text(option, value)
+
+
+def _rate(value: object) -> Rate:
+    if not isinstance(value, tuple | list) or len(value) != 2:
+        raise _check.wrong_type("max_rate", value, "(records, period), such as (100, 60) for 100 in 60 seconds")
+    records = _check.integer("the records of max_rate", value[0], 1, 10**9)
+    return Rate(records, round(_check.seconds("the period of max_rate", value[1], high=_check.DAY), 3))
 
 
 def _without_spacing(expression: str | None) -> str:

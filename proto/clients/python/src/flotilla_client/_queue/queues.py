@@ -1,19 +1,21 @@
 """Queues: a topic with a queue group of the same name. The coroutines run on the I/O thread."""
 
 import json
+from contextlib import suppress
 from datetime import UTC
 from typing import cast, get_args
 
 from google.protobuf.field_mask_pb2 import FieldMask
 
-from .. import _check, _clock, _topics
-from .._errors import InvalidArgumentError, NotFoundError
+from .. import _changes, _check, _clock, _topics
+from .._errors import AlreadyExistsError, InvalidArgumentError, NotFoundError
 from .._net import status
-from .._options import QueueGroupOptions, QueueOptions, TopicOptions
+from .._options import QueueOptions, TopicOptions
 from .._proto import groups_pb2
 from .._proto import queue_pb2 as pb
+from .._proto.changes_pb2 import ChangeRequest
 from .._session import Session
-from .._types import Duration, QueueDeletion, QueueOverview, QueueState
+from .._types import Changed, Confirm, Duration, QueueDeletion, QueueOverview, QueueState
 from . import admin
 
 _UNTIL_RESUMED_MS = 253_402_300_799_000  # The last second of the year 9999.
@@ -28,20 +30,23 @@ def encode(job: object) -> bytes:
         raise kind(f"the job cannot be encoded as JSON: {error}; convert that value, or send bytes with a producer") from None
 
 
-async def create(session: Session, name: str, options: QueueOptions) -> None:
+async def create(session: Session, name: str, options: QueueOptions, dry_run: bool, confirm: Confirm) -> Changed:
     _check.keywords(options, QueueOptions)
     settings = cast("TopicOptions", {key: value for key, value in options.items() if key in TopicOptions.__annotations__})
-    policy = cast("QueueGroupOptions", {key: value for key, value in options.items() if key not in settings})
-    existing = await admin.find(session, name)
-    # First, so that an invalid policy creates no topic.
-    request = admin.update_request(existing, [name], name, policy)
-    await _topics.create(session, name, True, settings)
-    if existing:
-        admin.warn_of_differences(existing, request.group, policy)
-        if name in existing.topics:
-            return
-        request = admin.update_request(existing, [name], name, {})
-    await admin.update(session, request)
+    policy = {key: value for key, value in options.items() if key not in settings}
+    creation = ChangeRequest.CreateQueue(queue=admin.to_wire(name, [], policy), topic=_topics.to_wire(name, settings))
+    try:
+        effects = (await admin.send(session, ChangeRequest(create_queue=creation), dry_run, confirm)).effects
+        if not dry_run:
+            session.routes.forget(name)
+    except AlreadyExistsError:
+        effects = []
+        admin.warn_of_differences(await admin.describe(session, name), creation.queue, policy)
+    if settings:
+        # There may be no such topic after a dry run, or if the queue reads others.
+        with suppress(NotFoundError):
+            await _topics.compare(session, name, settings)
+    return Changed(effects=effects)
 
 
 async def list_all(session: Session, name: str | None = None) -> list[QueueOverview]:
@@ -71,32 +76,34 @@ async def set_paused_until(session: Session, name: str, until_ms: int | None) ->
     group = groups_pb2.Group(group_id=name)
     if until_ms is not None:
         group.paused_until.FromMilliseconds(until_ms)
-    await admin.update(session, groups_pb2.UpdateGroupRequest(group=group, update_mask=FieldMask(paths=["paused_until"])))
+    request = groups_pb2.UpdateGroupRequest(group=group, update_mask=FieldMask(paths=["paused_until"]))
+    await session.transport.call_any("Groups/UpdateGroup", request, groups_pb2.Group)
 
 
-async def purge(session: Session, name: str) -> None:
-    await admin.describe(session, name)  # The request would also apply to a consumer group.
-    request = groups_pb2.SeekGroupRequest(group_id=name, latest=True)
+async def purge(session: Session, name: str, dry_run: bool, confirm: Confirm) -> Changed:
     # A retry could skip jobs that were sent after the purge.
-    response = await session.transport.call_any("Groups/SeekGroup", request, groups_pb2.SeekGroupResponse, idempotent=False)
-    if response.errors:
-        error = status.from_message(response.errors[0].error)
-        error.message = f"{len(response.errors)} partition(s) of queue {name} were not purged: {error.message}"
+    response, effects = await _changes.send(session, ChangeRequest(purge_queue=name), dry_run, confirm, idempotent=False)
+    if errors := response.seeked.errors:
+        error = status.from_message(errors[0].error)
+        error.message = f"{len(errors)} partition(s) of queue {name} were not purged: {error.message}"
         raise error
+    return Changed(effects=effects)
 
 
-async def delete(session: Session, name: str, force: bool, missing_ok: bool) -> QueueDeletion:
-    request = pb.DeleteQueueRequest(group_id=name, force=_check.flag("force", force))
+async def delete(session: Session, name: str, force: bool, missing_ok: bool, dry_run: bool, confirm: Confirm) -> QueueDeletion:
+    request = ChangeRequest(delete_queue=pb.DeleteQueueRequest(group_id=name, force=_check.flag("force", force)))
     _check.flag("missing_ok", missing_ok)
     try:
-        response = await session.transport.call_any("Queue/DeleteQueue", request, pb.DeleteQueueResponse, idempotent=False)
+        response, effects = await _changes.send(session, request, dry_run, confirm, idempotent=False)
     except NotFoundError:
         if not missing_ok:
             raise
-        response = pb.DeleteQueueResponse()
-    for topic in response.deleted_topics:
-        session.routes.forget(topic)
-    return QueueDeletion(deleted_topics=list(response.deleted_topics), kept_topics=dict(response.kept_topics))
+        return QueueDeletion(deleted_topics=[], kept_topics={}, effects=[])
+    deleted = response.deleted_queue
+    if not dry_run:
+        for topic in deleted.deleted_topics:
+            session.routes.forget(topic)
+    return QueueDeletion(deleted_topics=list(deleted.deleted_topics), kept_topics=dict(deleted.kept_topics), effects=effects)
 
 
 def _from_wire(wire: pb.QueueOverview) -> QueueOverview:

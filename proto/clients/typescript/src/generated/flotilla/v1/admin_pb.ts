@@ -122,7 +122,7 @@ export type CheckTopicUsageRequest = Message<"flotilla.v1.CheckTopicUsageRequest
   topic: string;
 
   /**
-   * The caller is about to trim the topic.
+   * The caller is about to trim the topic. A dry run of Changes.Change is more precise.
    *
    * @generated from field: bool trim = 2;
    */
@@ -709,6 +709,9 @@ export type UpdateTopicRequest = Message<"flotilla.v1.UpdateTopicRequest"> & {
   /**
    * The path `replication_factor` requires feature level 4. Replicas are then added or removed in
    * the background; Cluster.WatchMoves reports the progress.
+   *
+   * The path `labels` replaces all labels. `labels.KEY` sets one label, or removes it if it is not
+   * in `topic.labels`.
    *
    * @generated from field: google.protobuf.FieldMask update_mask = 2;
    */
@@ -1912,7 +1915,8 @@ export const Admin: GenService<{
     output: typeof ListTopicsResponseSchema;
   },
   /**
-   * Updates the configuration or labels of a topic, or increases its partition count.
+   * Updates the configuration or labels of a topic, or increases its partition count. Only
+   * Changes.Change can confirm an update that deletes stored records or jobs.
    *
    * @generated from rpc flotilla.v1.Admin.UpdateTopic
    */
@@ -1922,7 +1926,8 @@ export const Admin: GenService<{
     output: typeof TopicSchema;
   },
   /**
-   * Deletes a topic and all its records.
+   * Deletes a topic and all its records. Only Changes.Change can confirm the deletion of its queue
+   * groups, dead letters, committed offsets and schedules.
    *
    * @generated from rpc flotilla.v1.Admin.DeleteTopic
    */
@@ -1932,7 +1937,8 @@ export const Admin: GenService<{
     output: typeof DeleteTopicResponseSchema;
   },
   /**
-   * Deletes the records below the given offsets.
+   * Deletes the records below the given offsets. Only Changes.Change can confirm the removal of
+   * unsettled jobs.
    *
    * @generated from rpc flotilla.v1.Admin.TrimTopic
    */

@@ -221,6 +221,10 @@ export enum ErrorReason {
    * request cannot complete with the current nodes, for example because too few active nodes would remain.
    * The message gives the reason, and nothing has changed.
    *
+   * With the metadata key `unconfirmed_effects`, a change would delete more than it names, or end a
+   * protection. The message lists these effects, and nothing has changed. Confirm them with
+   * `Changes.Change`.
+   *
    * @generated from enum value: ERROR_REASON_INVALID_ARGUMENT = 1;
    */
   INVALID_ARGUMENT = 1,

@@ -1453,6 +1453,9 @@ export const Groups: GenService<{
    * Pauses or resumes a group, sets its filter, or sets the policy of a queue group. Pausing a queue
    * group requires feature level 5, and filters require feature level 6.
    *
+   * The whole policy is replaced. The call is refused if that ends a protection, such as an order by
+   * key, or if a setting removes jobs. Changes.Change updates single fields, and can confirm.
+   *
    * @generated from rpc flotilla.v1.Groups.UpdateGroup
    */
   updateGroup: {

@@ -1729,8 +1729,8 @@ export type DeleteQueueRequest = Message<"flotilla.v1.DeleteQueueRequest"> & {
   groupId: string;
 
   /**
-   * If true, the call succeeds although the group has workers or running jobs, or a deleted topic
-   * has schedules.
+   * If true, the call succeeds although the group has workers or running jobs. A client that has
+   * pulled in the last 10 seconds is a worker.
    *
    * @generated from field: bool force = 2;
    */
@@ -2647,7 +2647,8 @@ export const Queue: GenService<{
   /**
    * Leases records with a long poll, for simple clients. Any node accepts this call and collects
    * records from the partition leaders. If the group does not exist, it is created with the default
-   * policy.
+   * policy. The caller counts as a worker for 10 seconds. If the group is deleted in that time, its
+   * pulls fail with NOT_FOUND.
    *
    * A lost response costs each of its records one delivery attempt: a retry does not return them,
    * and their leases expire. A record that reaches max_deliveries this way is dead-lettered
@@ -2775,9 +2776,10 @@ export const Queue: GenService<{
     output: typeof ListQueuesResponseSchema;
   },
   /**
-   * Deletes a queue group. Also deletes the topic of the same name and its default dead-letter
-   * topic, unless another group uses them. It is not idempotent, so do not retry it after an unknown
-   * outcome. Requires feature level 16.
+   * Deletes a queue group. Also deletes the topic that was created for it and its default
+   * dead-letter topic, unless another group uses them. Only Changes.Change can confirm the deletion
+   * of schedules. It is not idempotent, so do not retry it after an unknown outcome. Requires
+   * feature level 16.
    *
    * @generated from rpc flotilla.v1.Queue.DeleteQueue
    */
