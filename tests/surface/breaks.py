@@ -26,7 +26,7 @@ def names_of(entry: Entry, surface: Surface, owners: set[str]) -> list[str]:
     # A remark can follow an owner, as in "flotilla, in errors".
     names = [(gone[0] if gone else entry.owner).partition(", ")[0]]
     member = re.match(r"(?:rpc |label )?[.?]?([\w-]+)", subject(entry.fact))
-    if member and not gone and not entry.fact.startswith((ONLY, "returns: ")):
+    if member and not gone and not entry.fact.startswith((ONLY, "returns: ", "async returns: ")):
         names.append(member[1])
     return names
 

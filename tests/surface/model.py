@@ -57,6 +57,8 @@ class Surface:
         if entry.fact in facts:
             return None
         similar = sorted(fact for fact in facts if subject(fact) == subject(entry.fact))
+        if sort_unions(entry.fact) in map(sort_unions, similar):
+            return None
         if entry.fact.startswith(ONLY) and similar:
             added = names_in(similar[0]) - names_in(entry.fact)
             return f"gained {', '.join(sorted(added))}" if added else None
@@ -65,6 +67,11 @@ class Surface:
 
 def subject(fact: str) -> str:
     return re.split(r"[(:=<{]", fact)[0].removeprefix("const ").removeprefix("async ")
+
+
+def sort_unions(fact: str) -> str:
+    """TypeScript prints the strings of a union in the order in which it first saw them anywhere in the package."""
+    return re.sub(r'"\w+"(?: \| "\w+")+', lambda union: " | ".join(sorted(union[0].split(" | "))), fact)
 
 
 def read(path: Path) -> str:

@@ -99,9 +99,15 @@ class Breaks(unittest.TestCase):
             ("flotilla, in errors", "exit_code", ["flotilla", "exit_code"]),
             ("flotilla_groups", "label state", ["flotilla_groups", "state"]),
             ("Client.close", "returns: None", ["Client.close"]),
+            ("aio.Client.close", "async returns: None", ["aio.Client.close"]),
             ("Options", only(["a"]), ["Options"]),
         ]:
             self.assertEqual(breaks.names_of(Entry(owner, fact), surface_of(Entry(owner, "kept")), {owner}), names)
+
+    def test_the_order_of_a_union_is_ignored(self) -> None:
+        surface = surface_of(Entry("f", 'returns: Promise<"a" | "b">'))
+        self.assertIsNone(surface.problem(Entry("f", 'returns: Promise<"b" | "a">')))
+        self.assertIsNotNone(surface.problem(Entry("f", 'returns: Promise<"c" | "a">')))
 
     def test_a_closed_set_may_shrink_but_not_grow(self) -> None:
         released = Entry("f", only(["a", "b"]))
