@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from apis import Api, done, each_api
-from fake import LOST, FakeNode
+from fake import LOST, FakeNode, error
 
 import flotilla_client as fc
 from flotilla_client._proto.changes_pb2 import QueueChange
@@ -18,6 +18,13 @@ def test_only_the_given_fields_are_sent(node: FakeNode, client: fc.Client) -> No
     assert request.update_queue == QueueChange(
         group_id="t", topics=["t"], policy={"backoff": {}}, policy_fields=fields, settings=settings
     )
+
+
+def test_a_group_that_is_created_concurrently_is_updated(node: FakeNode, client: fc.Client) -> None:
+    node.script["Change"] += [error("NOT_FOUND"), error("ALREADY_EXISTS")]
+    client.configure_queue_group("t", lease=5)
+    first, creation, last = node.requests["Change"]
+    assert first.update_queue == creation.create_queue.queue == last.update_queue != QueueChange()
 
 
 @each_api

@@ -27,6 +27,16 @@ test("only the given fields are sent", async (t) => {
   });
 });
 
+test("a group that is created concurrently is updated", async (t) => {
+  const { node, client } = await setUp(t);
+  const configuring = client.configureQueueGroup("t", { leaseMs: 5000 });
+  const next = (kind: string) => node.next(change, (request) => request.change.case === kind);
+  (await next("updateQueue")).refuse("NOT_FOUND");
+  (await next("createQueue")).refuse("ALREADY_EXISTS");
+  (await next("updateQueue")).reply({ result: { case: "queue", value: { groupId: "t" } } });
+  assert.equal((await configuring).name, "t");
+});
+
 test("each change returns and confirms effects", async (t) => {
   const { node, client } = await setUp(t);
   const queue = client.queue("t");

@@ -2,7 +2,7 @@
 
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import * as check from "../check.js";
-import { createError } from "../errors.js";
+import { AlreadyExistsError, createError, NotFoundError } from "../errors.js";
 import { type Group, Groups, GroupType } from "../generated/flotilla/v1/groups_pb.js";
 import { QueuePolicy_Order } from "../generated/flotilla/v1/queue_pb.js";
 import type { RetryOptions } from "../net/retry.js";
@@ -80,8 +80,19 @@ export async function configure(
   const names = check.topics(topics);
   check.options(options, { group: check.group, ...POLICY_RULES });
   const group = check.queueGroup(options.group, names);
-  const change = { case: "updateQueue", value: toWire(group, names, options) } as const;
-  return fromResponse(transport, await changes.send(transport, `configure group ${group}`, change, options));
+  const [queue, operation] = [toWire(group, names, options), `configure group ${group}`];
+  const update = () => changes.send(transport, operation, { case: "updateQueue", value: queue }, options);
+  const response = await update()
+    .catch((error: unknown) => {
+      if (!(error instanceof NotFoundError)) throw error;
+      return changes.send(transport, operation, { case: "createQueue", value: { queue } }, options);
+    })
+    .catch((error: unknown) => {
+      // Another client has created the group in the meantime.
+      if (!(error instanceof AlreadyExistsError)) throw error;
+      return update();
+    });
+  return fromResponse(transport, response);
 }
 
 /** @internal Also logs the node's warnings. */

@@ -2,13 +2,14 @@
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 from google.protobuf.duration_pb2 import Duration
 
 from .. import _changes, _check, _topics
-from .._errors import InvalidArgumentError, UnavailableError
+from .._errors import AlreadyExistsError, InvalidArgumentError, NotFoundError, UnavailableError
 from .._net import status
 from .._net.retry import Backoff
 from .._options import QueueGroupOptions
@@ -35,6 +36,11 @@ async def configure(
 ) -> QueueGroup:
     _check.keywords(options, QueueGroupOptions)
     change = to_wire(_check.queue_group(name, topics), topics, options)
+    with suppress(NotFoundError):
+        return await send(session, ChangeRequest(update_queue=change), dry_run, confirm)
+    with suppress(AlreadyExistsError):
+        return await send(session, ChangeRequest(create_queue={"queue": change}), dry_run, confirm)
+    # Another client has created the group in the meantime.
     return await send(session, ChangeRequest(update_queue=change), dry_run, confirm)
 
 
