@@ -3,6 +3,8 @@
 //!
 //! Reads are retried on each node in turn. A write is retried only if it is certain that it had no effect. If
 //! its response is lost, it fails with an unknown outcome and the caller must check the result.
+//!
+//! A write that would delete more than it names is refused. Only [`Admin::change`] can confirm it.
 
 use crate::call::{Repeat, anywhere, anywhere_with_history, final_error};
 use crate::client::Inner;
@@ -24,6 +26,7 @@ mod access;
 mod acls;
 mod archive;
 mod balancer;
+mod changes;
 mod compaction;
 mod features;
 mod health;
@@ -46,8 +49,10 @@ pub use archive::{
     TopicRestore, VerifyReport,
 };
 pub use balancer::{Balancer, BalancerPlan, BalancerUpdate, CancelledMoves, MoveList, MoveReason, ShardMove};
+pub use changes::{Change, Changed};
 pub use compaction::CompactionStatus;
 pub use features::{Features, UpgradeState};
+pub use flotilla_types::effect::{Confirm, Count, Effect, EffectKind, UNCONFIRMED};
 pub use flotilla_types::trace::{TraceEvent, TraceSpan};
 pub use log_time::LogTimeReset;
 pub use moves::{MoveProgress, MoveScope, Moves, PartitionMove};
@@ -99,6 +104,17 @@ impl NewTopic {
             labels: BTreeMap::new(),
         }
     }
+
+    fn to_wire(&self, settings: &TopicSettings) -> v1::Topic {
+        v1::Topic {
+            topic: self.topic.clone(),
+            partition_count: self.partition_count as i32,
+            replication_factor: self.replication_factor as i32,
+            config: Some(config_to_wire(settings)),
+            labels: self.labels.clone().into_iter().collect(),
+            ..v1::Topic::default()
+        }
+    }
 }
 
 /// An update to a topic. Only the fields listed in `mask` are changed.
@@ -110,8 +126,15 @@ pub struct TopicUpdate {
     pub config: TopicConfig,
     /// The new partition count. It can only increase.
     pub partition_count: u32,
-    /// The new labels, which replace all existing ones.
+    /// The new labels. The path `labels` replaces all existing ones, and `labels.KEY` sets or removes one.
     pub labels: BTreeMap<String, String>,
+}
+
+impl TopicUpdate {
+    fn to_wire(&self, topic: &str, settings: &TopicSettings) -> v1::Topic {
+        NewTopic { labels: self.labels.clone(), ..NewTopic::new(topic, self.partition_count, 0) }
+            .to_wire(settings)
+    }
 }
 
 /// Selects the partitions to list.
@@ -156,6 +179,24 @@ fn log_warnings(topic: &TopicDescription) {
 
 fn merge(config: &TopicConfig, settings: &TopicSettings) -> TopicSettings {
     config.entries().into_iter().map(|(setting, value)| (setting, settings.get(setting).or(value))).collect()
+}
+
+fn trim_request(topic: &str, before: &[(PartitionId, Offset)]) -> v1::TrimTopicRequest {
+    let trims = before.iter().map(|(partition, offset)| v1::trim_topic_request::Trim {
+        topic: topic.to_owned(),
+        partition: partition.get() as i32,
+        before_offset: offset.get() as i64,
+    });
+    v1::TrimTopicRequest { trims: trims.collect() }
+}
+
+fn trim_errors(response: v1::TrimTopicResponse, may_be_applied: bool) -> Vec<(PartitionId, Error)> {
+    warnings::log(&response.warnings.unwrap_or_default().messages);
+    let failed = response.errors.into_iter().filter_map(|failed| {
+        let error = final_error(Error::from_wire(failed.error?), may_be_applied);
+        Some((PartitionId(u32::try_from(failed.partition).ok()?), error))
+    });
+    failed.collect()
 }
 
 /// Fails if the result of a dry run shows that an older node has ignored a setting.
@@ -239,17 +280,7 @@ impl Admin {
         settings: &TopicSettings,
         validate_only: bool,
     ) -> Result<TopicDescription> {
-        let request = v1::CreateTopicRequest {
-            topic: Some(v1::Topic {
-                topic: new.topic.clone(),
-                partition_count: new.partition_count as i32,
-                replication_factor: new.replication_factor as i32,
-                config: Some(config_to_wire(settings)),
-                labels: new.labels.clone().into_iter().collect(),
-                ..v1::Topic::default()
-            }),
-            validate_only,
-        };
+        let request = v1::CreateTopicRequest { topic: Some(new.to_wire(settings)), validate_only };
         let repeat = if validate_only { Repeat::Freely } else { Repeat::WhileNothingHappened };
         let answer = anywhere(&self.client, repeat, |channel| {
             let request = request.clone();
@@ -280,13 +311,7 @@ impl Admin {
         validate_only: bool,
     ) -> Result<TopicDescription> {
         let settings = merge(&update.config, settings);
-        let topic = v1::Topic {
-            topic: topic.to_owned(),
-            partition_count: update.partition_count as i32,
-            config: Some(config_to_wire(&settings)),
-            labels: update.labels.clone().into_iter().collect(),
-            ..v1::Topic::default()
-        };
+        let topic = update.to_wire(topic, &settings);
         // An older node rejects the path of an unknown setting, but accepts `config`.
         if update.mask.iter().any(|path| path == "config")
             && required_level(&settings.entries()) > FeatureLevel::BASE
@@ -350,23 +375,13 @@ impl Admin {
         topic: &str,
         before: &[(PartitionId, Offset)],
     ) -> Result<Vec<(PartitionId, Error)>> {
-        let trims = before.iter().map(|(partition, offset)| v1::trim_topic_request::Trim {
-            topic: topic.to_owned(),
-            partition: partition.get() as i32,
-            before_offset: offset.get() as i64,
-        });
-        let request = v1::TrimTopicRequest { trims: trims.collect() };
+        let request = trim_request(topic, before);
         let call = anywhere_with_history(&self.client, Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { admin(channel).trim_topic(request).await }
         });
         let (response, may_be_applied) = call.await?;
-        warnings::log(&response.warnings.unwrap_or_default().messages);
-        let failed = response.errors.into_iter().filter_map(|failed| {
-            let error = final_error(Error::from_wire(failed.error?), may_be_applied);
-            Some((PartitionId(u32::try_from(failed.partition).ok()?), error))
-        });
-        Ok(failed.collect())
+        Ok(trim_errors(response, may_be_applied))
     }
 
     /// Queries the leaders for the start offset, end offset or offset at a timestamp of each partition of a

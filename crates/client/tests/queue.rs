@@ -282,7 +282,7 @@ async fn dead_letters_are_counted_sent_again_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_is_made_once_and_its_policy_is_replaced_as_a_whole() {
+async fn a_group_is_created_once_and_an_update_changes_only_the_given_fields() {
     let mock = Mock::start(1, 1);
     let client = connect(&mock).await;
     let (admin, topics) = (client.admin(), [TOPIC.to_owned()]);
@@ -295,7 +295,11 @@ async fn a_group_is_made_once_and_its_policy_is_replaced_as_a_whole() {
     let policy = QueuePolicy { order_by_key: Some(true), ..QueuePolicy::default() };
     admin.update_queue_group("billing", &[], &policy).await.unwrap();
     let policy = admin.queue_group("billing").await.unwrap().policy;
-    assert_eq!((policy.max_deliveries, policy.order_by_key), (None, Some(true)));
+    assert_eq!((policy.max_deliveries, policy.order_by_key), (Some(9), Some(true)));
+    let ordered = QueuePolicy { order_by_key: Some(true), ..QueuePolicy::default() };
+    let missing = admin.update_queue_group("new", &[], &ordered).await.unwrap_err();
+    assert_eq!(missing.reason(), Some(Reason::NotFound));
+    assert_eq!(admin.update_queue_group("new", &topics, &ordered).await.unwrap().policy, ordered);
     let zero = QueuePolicy { max_deliveries: Some(0), ..policy };
     let refused = admin.update_queue_group("billing", &[], &zero).await.unwrap_err();
     assert_eq!(refused.reason(), Some(Reason::InvalidArgument));

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use tonic_prost_build::FileDescriptorSet;
 
-const PUBLIC: [&str; 13] = [
+const PUBLIC: [&str; 14] = [
     "admin",
     "archive",
+    "changes",
     "cluster",
     "errors",
     "groups",

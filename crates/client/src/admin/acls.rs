@@ -90,10 +90,7 @@ impl Admin {
     /// Applies all changes in one commit, or none. Returns the nodes that could not be notified. Deny ACLs, Kafka's
     /// operations and more than one change require feature level 16.
     pub async fn change_acls(&self, changes: &AclChanges) -> Result<Vec<NodeId>> {
-        let request = v1::ChangeAclsRequest {
-            remove: changes.remove.iter().map(to_wire).collect(),
-            add: changes.add.iter().map(to_wire).collect(),
-        };
+        let request = changes_to_wire(changes);
         let response = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { admin(channel).change_acls(request).await }
@@ -176,6 +173,13 @@ impl Admin {
                 return Ok((acls, is_exact));
             }
         }
+    }
+}
+
+pub(super) fn changes_to_wire(changes: &AclChanges) -> v1::ChangeAclsRequest {
+    v1::ChangeAclsRequest {
+        remove: changes.remove.iter().map(to_wire).collect(),
+        add: changes.add.iter().map(to_wire).collect(),
     }
 }
 

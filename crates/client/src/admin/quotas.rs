@@ -32,14 +32,7 @@ impl Admin {
             // Older nodes have only this call.
             return self.set_quota(&entity.principal, quota).await;
         }
-        let bytes = |limit: u64| i64::try_from(limit).unwrap_or(i64::MAX);
-        let entry = v1::QuotaEntry {
-            principal: entity.principal.clone(),
-            client_id: entity.client_id.clone(),
-            produce_bytes_per_second: limits.produce_bytes.map(bytes),
-            fetch_bytes_per_second: limits.fetch_bytes.map(bytes),
-            requests_per_second: limits.requests.map(|limit| i32::try_from(limit).unwrap_or(i32::MAX)),
-        };
+        let entry = entry_to_wire(entity, limits);
         let response = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
             let request = v1::SetQuotaEntryRequest { entry: Some(entry.clone()) };
             async move { admin(channel).set_quota_entry(request).await }
@@ -92,5 +85,16 @@ impl Admin {
                 return Ok(entries);
             }
         }
+    }
+}
+
+pub(super) fn entry_to_wire(entity: &QuotaEntity, limits: QuotaLimits) -> v1::QuotaEntry {
+    let bytes = |limit: u64| i64::try_from(limit).unwrap_or(i64::MAX);
+    v1::QuotaEntry {
+        principal: entity.principal.clone(),
+        client_id: entity.client_id.clone(),
+        produce_bytes_per_second: limits.produce_bytes.map(bytes),
+        fetch_bytes_per_second: limits.fetch_bytes.map(bytes),
+        requests_per_second: limits.requests.map(|limit| i32::try_from(limit).unwrap_or(i32::MAX)),
     }
 }

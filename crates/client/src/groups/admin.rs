@@ -165,11 +165,7 @@ impl Admin {
         topic: &str,
         partitions: &[PartitionId],
     ) -> Result<u32> {
-        let request = v1::DeleteOffsetsRequest {
-            group_id: group.to_owned(),
-            topic: topic.to_owned(),
-            partitions: partitions.iter().map(|partition| partition.get() as i32).collect(),
-        };
+        let request = delete_offsets_request(group, topic, partitions);
         let answer = anywhere(self.inner(), Repeat::WhileNothingHappened, |channel| {
             let request = request.clone();
             async move { groups(channel).delete_offsets(request).await }
@@ -190,27 +186,8 @@ impl Admin {
         to: &SeekTo,
         validate_only: bool,
     ) -> Result<Plan> {
-        use v1::seek_group_request::{OffsetList, To};
         let repeat = if validate_only { Repeat::Freely } else { Repeat::WhileNothingHappened };
-        let to = match to {
-            SeekTo::Earliest => To::Earliest(true),
-            SeekTo::Latest => To::Latest(true),
-            SeekTo::Time(ms) => To::Time(prost_types::Timestamp {
-                seconds: ms.div_euclid(1_000),
-                nanos: (ms.rem_euclid(1_000) * 1_000_000) as i32,
-            }),
-            SeekTo::ShiftBy(records) => To::ShiftBy(*records),
-            SeekTo::LikeGroup(other) => To::LikeGroup(other.clone()),
-            SeekTo::Offsets(offsets) => {
-                To::Offsets(OffsetList { offsets: offsets.iter().map(offset_to_wire).collect() })
-            }
-        };
-        let request = v1::SeekGroupRequest {
-            group_id: group.to_owned(),
-            partitions: partitions.iter().map(partition_to_wire).collect(),
-            validate_only,
-            to: Some(to),
-        };
+        let request = seek_request(group, partitions, to, validate_only);
         let answer = anywhere(self.inner(), repeat, |channel| {
             let request = request.clone();
             async move { groups(channel).seek_group(request).await }
@@ -253,6 +230,46 @@ impl Admin {
             async move { groups(channel).explain_group(request).await }
         });
         Ok(answer.await?.findings.into_iter().map(Finding::from_wire).collect())
+    }
+}
+
+pub(crate) fn delete_offsets_request(
+    group: &str,
+    topic: &str,
+    partitions: &[PartitionId],
+) -> v1::DeleteOffsetsRequest {
+    v1::DeleteOffsetsRequest {
+        group_id: group.to_owned(),
+        topic: topic.to_owned(),
+        partitions: partitions.iter().map(|partition| partition.get() as i32).collect(),
+    }
+}
+
+pub(crate) fn seek_request(
+    group: &str,
+    partitions: &[TopicPartition],
+    to: &SeekTo,
+    validate_only: bool,
+) -> v1::SeekGroupRequest {
+    use v1::seek_group_request::{OffsetList, To};
+    let to = match to {
+        SeekTo::Earliest => To::Earliest(true),
+        SeekTo::Latest => To::Latest(true),
+        SeekTo::Time(ms) => To::Time(prost_types::Timestamp {
+            seconds: ms.div_euclid(1_000),
+            nanos: (ms.rem_euclid(1_000) * 1_000_000) as i32,
+        }),
+        SeekTo::ShiftBy(records) => To::ShiftBy(*records),
+        SeekTo::LikeGroup(other) => To::LikeGroup(other.clone()),
+        SeekTo::Offsets(offsets) => {
+            To::Offsets(OffsetList { offsets: offsets.iter().map(offset_to_wire).collect() })
+        }
+    };
+    v1::SeekGroupRequest {
+        group_id: group.to_owned(),
+        partitions: partitions.iter().map(partition_to_wire).collect(),
+        validate_only,
+        to: Some(to),
     }
 }
 

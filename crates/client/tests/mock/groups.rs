@@ -620,13 +620,7 @@ impl Groups for super::services::Node {
     async fn update_group(&self, request: Request<v1::UpdateGroupRequest>) -> Answer<v1::Group> {
         let fault = self.cluster.group.lock().admin_faults.pop_front();
         super::transactions::suffer(fault).await?;
-        let mut group = request.into_inner().group.unwrap_or_default();
-        if let Some(policy) = &group.queue_policy {
-            let mut queue = self.cluster.queue.lock();
-            queue.policies.insert(group.group_id.clone(), policy.clone());
-            group = queue.group(&group.group_id).unwrap();
-        }
-        Ok(Response::new(group))
+        Ok(Response::new(request.into_inner().group.unwrap_or_default()))
     }
 
     async fn delete_group(

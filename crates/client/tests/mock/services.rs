@@ -4,11 +4,14 @@ use super::{Cluster, Handled, TOPIC};
 use flotilla_proto::cluster_id::{HEADER, QUERY};
 use flotilla_proto::v1;
 use flotilla_proto::v1::admin_server::{Admin, AdminServer};
+use flotilla_proto::v1::change_request::Change;
+use flotilla_proto::v1::changes_server::{Changes, ChangesServer};
 use flotilla_proto::v1::cluster_server::{Cluster as ClusterService, ClusterServer};
 use flotilla_proto::v1::groups_server::GroupsServer;
 use flotilla_proto::v1::log_server::{Log, LogServer};
 use flotilla_proto::v1::queue_server::QueueServer;
 use flotilla_proto::v1::transactions_server::TransactionsServer;
+use flotilla_types::{Failure, Reason};
 use futures::stream::BoxStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -57,6 +60,7 @@ pub(super) fn serve(
             .add_service(GroupsServer::from_arc(Arc::clone(&node)))
             .add_service(TransactionsServer::from_arc(Arc::clone(&node)))
             .add_service(QueueServer::from_arc(Arc::clone(&node)))
+            .add_service(ChangesServer::from_arc(Arc::clone(&node)))
             .add_service(AdminServer::from_arc(node))
             .serve_with_incoming(TcpListenerStream::new(listener))
             .await
@@ -362,6 +366,34 @@ impl ClusterService for Node {
         let kept_since = Some(prost_types::Timestamp { seconds: 1_000 + i64::from(node_id), nanos: 0 });
         let trace_id = trace.filter(|_| !spans.is_empty()).unwrap_or_default();
         Ok(Response::new(v1::GetTraceResponse { trace_id, spans, node_id, kept_since }))
+    }
+}
+
+#[async_trait::async_trait]
+impl Changes for Node {
+    async fn change(&self, request: Request<v1::ChangeRequest>) -> Answer<v1::ChangeResponse> {
+        let (change, creates) = match request.into_inner().change {
+            Some(Change::CreateQueue(create)) => (create.queue.unwrap(), true),
+            Some(Change::UpdateQueue(change)) => (change, false),
+            _ => return Err(Status::unimplemented("not here")),
+        };
+        let mut queue = self.cluster.queue.lock();
+        if queue.policies.contains_key(&change.group_id) == creates {
+            let reason = if creates { Reason::AlreadyExists } else { Reason::NotFound };
+            return Err(super::groups::status(&Failure::new(reason, "queue group")));
+        }
+        let (stored, given) =
+            (queue.policies.entry(change.group_id.clone()).or_default(), change.policy.unwrap());
+        for field in &change.policy_fields {
+            match field.as_str() {
+                "lease_duration" => stored.lease_duration = given.lease_duration,
+                "max_deliveries" => stored.max_deliveries = given.max_deliveries,
+                "order" => stored.order = given.order,
+                other => return Err(Status::unimplemented(other)),
+            }
+        }
+        let result = queue.group(&change.group_id).map(v1::change_response::Result::Queue);
+        Ok(Response::new(v1::ChangeResponse { effects: Vec::new(), result }))
     }
 }
 

@@ -4,6 +4,7 @@
 //! values, fields that belong together); what a request may do is decided where it is carried out.
 
 pub mod admin;
+pub mod changes;
 pub mod cluster;
 pub mod errors;
 pub mod log;

@@ -116,6 +116,10 @@ pub enum ErrorReason {
     /// `DrainNode`, `RemoveNode`, `MoveReplicas` and a change of the replication factor return it if the
     /// request cannot complete with the current nodes, for example because too few active nodes would remain.
     /// The message gives the reason, and nothing has changed.
+    ///
+    /// With the metadata key `unconfirmed_effects`, a change would delete more than it names, or end a
+    /// protection. The message lists these effects, and nothing has changed. Confirm them with
+    /// `Changes.Change`.
     InvalidArgument = 1,
     /// The metadata key identifies the cause:
     ///
@@ -536,7 +540,7 @@ pub struct Warnings {
 pub struct CheckTopicUsageRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// The caller is about to trim the topic.
+    /// The caller is about to trim the topic. A dry run of Changes.Change is more precise.
     #[prost(bool, tag = "2")]
     pub trim: bool,
     /// Set if the caller produces records with a delivery or expiry time: the delay of the delivery,
@@ -924,6 +928,9 @@ pub struct UpdateTopicRequest {
     pub topic: ::core::option::Option<Topic>,
     /// The path `replication_factor` requires feature level 4. Replicas are then added or removed in
     /// the background; Cluster.WatchMoves reports the progress.
+    ///
+    /// The path `labels` replaces all labels. `labels.KEY` sets one label, or removes it if it is not
+    /// in `topic.labels`.
     #[prost(message, optional, tag = "2")]
     pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
     #[prost(bool, tag = "3")]
@@ -1551,7 +1558,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "ListTopics"));
             self.inner.unary(req, path, codec).await
         }
-        /// Updates the configuration or labels of a topic, or increases its partition count.
+        /// Updates the configuration or labels of a topic, or increases its partition count. Only
+        /// Changes.Change can confirm an update that deletes stored records or jobs.
         pub async fn update_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateTopicRequest>,
@@ -1573,7 +1581,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "UpdateTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a topic and all its records.
+        /// Deletes a topic and all its records. Only Changes.Change can confirm the deletion of its queue
+        /// groups, dead letters, committed offsets and schedules.
         pub async fn delete_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTopicRequest>,
@@ -1598,7 +1607,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "DeleteTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes the records below the given offsets.
+        /// Deletes the records below the given offsets. Only Changes.Change can confirm the removal of
+        /// unsettled jobs.
         pub async fn trim_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::TrimTopicRequest>,
@@ -2075,12 +2085,14 @@ pub mod admin_server {
             tonic::Response<super::ListTopicsResponse>,
             tonic::Status,
         >;
-        /// Updates the configuration or labels of a topic, or increases its partition count.
+        /// Updates the configuration or labels of a topic, or increases its partition count. Only
+        /// Changes.Change can confirm an update that deletes stored records or jobs.
         async fn update_topic(
             &self,
             request: tonic::Request<super::UpdateTopicRequest>,
         ) -> std::result::Result<tonic::Response<super::Topic>, tonic::Status>;
-        /// Deletes a topic and all its records.
+        /// Deletes a topic and all its records. Only Changes.Change can confirm the deletion of its queue
+        /// groups, dead letters, committed offsets and schedules.
         async fn delete_topic(
             &self,
             request: tonic::Request<super::DeleteTopicRequest>,
@@ -2088,7 +2100,8 @@ pub mod admin_server {
             tonic::Response<super::DeleteTopicResponse>,
             tonic::Status,
         >;
-        /// Deletes the records below the given offsets.
+        /// Deletes the records below the given offsets. Only Changes.Change can confirm the removal of
+        /// unsettled jobs.
         async fn trim_topic(
             &self,
             request: tonic::Request<super::TrimTopicRequest>,
@@ -3779,6 +3792,6267 @@ impl IsolationLevel {
             "ISOLATION_LEVEL_READ_UNCOMMITTED" => Some(Self::ReadUncommitted),
             _ => None,
         }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProduceRequest {
+    #[prost(uint64, tag = "1")]
+    pub correlation_id: u64,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The client chooses the partition, using the documented key hash or, without a key, sticky
+    /// partitioning.
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    #[prost(message, optional, tag = "4")]
+    pub batch: ::core::option::Option<RecordBatch>,
+    #[prost(int32, tag = "6")]
+    pub timeout_ms: i32,
+    /// Set for transactional writes. The first batch adds the partition to the transaction.
+    #[prost(string, optional, tag = "7")]
+    pub transactional_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// If set, the batch is appended only if its first record would have this offset. Otherwise the
+    /// error is OFFSET_CONFLICT, with the next offset in the metadata entry `actual_offset`.
+    #[prost(int64, optional, tag = "8")]
+    pub expected_offset: ::core::option::Option<i64>,
+    /// The W3C trace context of the client's send span.
+    #[prost(string, tag = "9")]
+    pub traceparent: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub tracestate: ::prost::alloc::string::String,
+    /// If set, the request is rejected if the topic has been deleted and recreated with a different
+    /// ID.
+    #[prost(string, optional, tag = "11")]
+    pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProduceResponse {
+    #[prost(uint64, tag = "1")]
+    pub correlation_id: u64,
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    #[prost(int64, tag = "4")]
+    pub base_offset: i64,
+    #[prost(int64, tag = "5")]
+    pub log_append_time: i64,
+    #[prost(int64, tag = "6")]
+    pub log_start_offset: i64,
+    /// True if the batch was already stored. In that case base_offset is the offset of the original.
+    #[prost(bool, tag = "7")]
+    pub duplicate: bool,
+    /// Schema and size errors of individual records, by index in the batch.
+    ///
+    /// One record that violates its schema fails the batch with INVALID_ARGUMENT and the metadata
+    /// `subject`. Each such record is listed as INVALID_RECORD or UNKNOWN_SCHEMA, with the metadata
+    /// `subject`, `schema_id` and `path` where they apply. After 1 MiB of error text, the remaining
+    /// entries are INVALID_RECORD without details.
+    #[prost(message, repeated, tag = "8")]
+    pub record_errors: ::prost::alloc::vec::Vec<produce_response::RecordError>,
+    /// How long the client should wait before it sends the next batch, to stay within its quota.
+    #[prost(int64, tag = "9")]
+    pub throttle_time_ms: i64,
+}
+/// Nested message and enum types in `ProduceResponse`.
+pub mod produce_response {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct RecordError {
+        #[prost(int32, tag = "1")]
+        pub index: i32,
+        #[prost(message, optional, tag = "2")]
+        pub error: ::core::option::Option<super::Error>,
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<FetchPartition>,
+    #[prost(int32, tag = "2")]
+    pub min_bytes: i32,
+    /// The maximum response size. 0 means 3 MiB, which fits the default message size limit of gRPC
+    /// clients. The first batch is returned even if it is larger.
+    #[prost(int32, tag = "3")]
+    pub max_bytes: i32,
+    #[prost(int32, tag = "4")]
+    pub max_wait_ms: i32,
+    #[prost(enumeration = "IsolationLevel", tag = "5")]
+    pub isolation_level: i32,
+    /// Returns only matching records, so offsets have gaps at both isolation levels. After scanning
+    /// 8 MiB, the server responds with next_offset even if nothing matched. min_bytes and max_bytes
+    /// count only matching records. Nodes without filters return UNIMPLEMENTED.
+    #[prost(message, optional, tag = "6")]
+    pub filter: ::core::option::Option<Filter>,
+    /// Set if the client reads Record.offset_delta and accepts gaps in offsets at both isolation
+    /// levels. If unset, the records of each returned batch have consecutive offsets, and a read
+    /// uncommitted fetch without a filter fails with UNSUPPORTED_VERSION at a gap.
+    #[prost(bool, tag = "7")]
+    pub sparse: bool,
+    /// The rack of the client. If set, a leader in another rack can respond with
+    /// preferred_read_replica, and that follower serves the next fetches. Ignored with forwarding, and
+    /// by nodes before version 0.3.
+    #[prost(string, tag = "8")]
+    pub rack_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchPartition {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int64, tag = "3")]
+    pub fetch_offset: i64,
+    /// The leader epoch known to the client. Used to fence clients with stale metadata.
+    #[prost(int64, optional, tag = "4")]
+    pub current_leader_epoch: ::core::option::Option<i64>,
+    /// Enables divergence detection. Set it to the leader_epoch of the response that returned
+    /// fetch_offset as next_offset, or to the epoch that was committed with the offset. Leave it unset
+    /// after a seek.
+    ///
+    /// A client may send the epoch of its last batch instead. While that epoch is from before a
+    /// recovery, next_offset does not skip later aborted batches until a visible batch follows. If
+    /// there are too many to scan in one fetch, it does skip them, and the next fetch reports a
+    /// divergence although no record was lost.
+    #[prost(int64, optional, tag = "5")]
+    pub last_fetched_epoch: ::core::option::Option<i64>,
+    #[prost(int32, tag = "6")]
+    pub max_bytes: i32,
+    #[prost(string, optional, tag = "7")]
+    pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Selects records on the leader. A record must match every field that is set. Together, the fields
+/// are limited to 4 KiB and 64 terms. An invalid filter fails with INVALID_ARGUMENT, and the
+/// metadata contains `line` and `column`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Filter {
+    /// The record's key is one of these.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The record has all of these headers.
+    #[prost(map = "string, string", tag = "2")]
+    pub header_equals: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// An expression in a subset of CEL over key, headers and timestamp. The function route matches
+    /// the header routing-key against AMQP patterns, as in
+    /// `route("eu.*.paid", "us.#") && headers\["tier"\] == "gold"`.
+    #[prost(string, tag = "3")]
+    pub expression: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<FetchedPartition>,
+    #[prost(int64, tag = "2")]
+    pub throttle_time_ms: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchedPartition {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// With OFFSET_OUT_OF_RANGE, log_start_offset and high_watermark contain the valid range.
+    #[prost(message, optional, tag = "3")]
+    pub error: ::core::option::Option<Error>,
+    #[prost(int64, tag = "4")]
+    pub high_watermark: i64,
+    #[prost(int64, tag = "5")]
+    pub last_stable_offset: i64,
+    #[prost(int64, tag = "6")]
+    pub log_start_offset: i64,
+    /// With read committed isolation, the server has already removed aborted records. The first batch
+    /// can start before fetch_offset.
+    #[prost(message, repeated, tag = "7")]
+    pub batches: ::prost::alloc::vec::Vec<RecordBatch>,
+    /// The offset to fetch next, even if batches is empty. It skips filtered, aborted and compacted
+    /// records.
+    #[prost(int64, tag = "8")]
+    pub next_offset: i64,
+    /// Set if a forced recovery after last_fetched_epoch has lost the records from this offset up to
+    /// fetch_offset. Below feature level 17, they are reused. The response has no batches, and
+    /// next_offset equals this offset. It is returned at once, and takes precedence over
+    /// OFFSET_OUT_OF_RANGE. If the offset has been deleted, this is the log start offset instead.
+    #[prost(int64, optional, tag = "9")]
+    pub diverging_offset: ::core::option::Option<i64>,
+    /// True if records between fetch_offset and next_offset may have been filtered out or removed. Set
+    /// only if the request set sparse. If it did and this is false, a gap in a read uncommitted fetch
+    /// is an error.
+    #[prost(bool, tag = "10")]
+    pub sparse: bool,
+    /// The epoch of the responding leader. Send it as last_fetched_epoch together with next_offset.
+    /// Unset if error is set, and by older nodes.
+    #[prost(int64, optional, tag = "11")]
+    pub leader_epoch: ::core::option::Option<i64>,
+    /// True if compaction may have removed records between fetch_offset and next_offset. The records
+    /// that replace them are below last_stable_offset of this response, so a reader that needs every
+    /// key must continue at least to that offset.
+    #[prost(bool, tag = "12")]
+    pub compacted: bool,
+    /// A follower in the request's rack. The response has no batches. Fetch from that node, with the
+    /// same rack_id, until it returns an error or the leader epoch changes. Then return to the leader.
+    #[prost(message, optional, tag = "13")]
+    pub preferred_read_replica: ::core::option::Option<Leader>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConsumeRequest {
+    #[prost(oneof = "consume_request::Request", tags = "1, 2, 3")]
+    pub request: ::core::option::Option<consume_request::Request>,
+}
+/// Nested message and enum types in `ConsumeRequest`.
+pub mod consume_request {
+    /// The first message of the stream.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Open {
+        #[prost(message, repeated, tag = "1")]
+        pub partitions: ::prost::alloc::vec::Vec<super::FetchPartition>,
+        #[prost(enumeration = "super::IsolationLevel", tag = "2")]
+        pub isolation_level: i32,
+        #[prost(message, optional, tag = "3")]
+        pub filter: ::core::option::Option<super::Filter>,
+        #[prost(message, optional, tag = "4")]
+        pub credit: ::core::option::Option<super::Credit>,
+        /// These three fields are reserved and must be unset, because a partition's leader cannot verify
+        /// group membership. The coordinator fences a member's commits instead.
+        #[prost(string, tag = "5")]
+        pub group_id: ::prost::alloc::string::String,
+        #[prost(string, tag = "6")]
+        pub member_id: ::prost::alloc::string::String,
+        #[prost(int64, tag = "7")]
+        pub member_epoch: i64,
+        /// See FetchRequest.sparse.
+        #[prost(bool, tag = "8")]
+        pub sparse: bool,
+    }
+    /// Changes the position in partitions. Also adds, pauses (max_bytes 0) and removes partitions.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Seek {
+        #[prost(message, repeated, tag = "1")]
+        pub partitions: ::prost::alloc::vec::Vec<super::FetchPartition>,
+        #[prost(message, repeated, tag = "2")]
+        pub removed: ::prost::alloc::vec::Vec<super::TopicPartition>,
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Request {
+        #[prost(message, tag = "1")]
+        Open(Open),
+        #[prost(message, tag = "2")]
+        Credit(super::Credit),
+        #[prost(message, tag = "3")]
+        Seek(Seek),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Credit {
+    /// Bytes to add to the remaining credit. For Log.Consume, a batch costs the size of its body.
+    #[prost(int64, tag = "1")]
+    pub bytes: i64,
+    /// Records to add to the remaining credit. For Log.Consume, 0 means no record limit. Queue.Receive
+    /// delivers no records without record credit.
+    #[prost(int64, tag = "2")]
+    pub records: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConsumeResponse {
+    /// The number of Seek messages that the server had applied. After a seek, discard that partition's
+    /// responses with a lower count.
+    #[prost(uint64, tag = "3")]
+    pub seek_count: u64,
+    #[prost(oneof = "consume_response::Response", tags = "1, 2")]
+    pub response: ::core::option::Option<consume_response::Response>,
+}
+/// Nested message and enum types in `ConsumeResponse`.
+pub mod consume_response {
+    /// Sent every 5 seconds while the stream is idle, and once when it reaches the end of the log.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Keepalive {
+        #[prost(message, repeated, tag = "1")]
+        pub positions: ::prost::alloc::vec::Vec<super::FetchedPartition>,
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Response {
+        /// Has no batches if the position only advanced over filtered or aborted records. After an error
+        /// or a diverging offset, the partition is removed from the stream until a Seek adds it again.
+        #[prost(message, tag = "1")]
+        Batch(super::FetchedPartition),
+        #[prost(message, tag = "2")]
+        Keepalive(Keepalive),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOffsetsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub queries: ::prost::alloc::vec::Vec<list_offsets_request::Query>,
+    #[prost(enumeration = "IsolationLevel", tag = "2")]
+    pub isolation_level: i32,
+}
+/// Nested message and enum types in `ListOffsetsRequest`.
+pub mod list_offsets_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Query {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(int32, tag = "2")]
+        pub partition: i32,
+        #[prost(oneof = "query::Position", tags = "3, 4, 5")]
+        pub position: ::core::option::Option<query::Position>,
+    }
+    /// Nested message and enum types in `Query`.
+    pub mod query {
+        #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+        pub enum Position {
+            #[prost(bool, tag = "3")]
+            Earliest(bool),
+            #[prost(bool, tag = "4")]
+            Latest(bool),
+            /// Find the first offset that was appended at or after this time, in milliseconds since the
+            /// Unix epoch.
+            #[prost(int64, tag = "5")]
+            TimestampMs(i64),
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOffsetsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<list_offsets_response::Result>,
+}
+/// Nested message and enum types in `ListOffsetsResponse`.
+pub mod list_offsets_response {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Result {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(int32, tag = "2")]
+        pub partition: i32,
+        #[prost(message, optional, tag = "3")]
+        pub error: ::core::option::Option<super::Error>,
+        /// The offset, or -1 if no record was appended at or after the requested time.
+        #[prost(int64, tag = "4")]
+        pub offset: i64,
+        #[prost(int64, tag = "5")]
+        pub timestamp_ms: i64,
+        #[prost(int64, tag = "6")]
+        pub leader_epoch: i64,
+    }
+}
+/// Generated client implementations.
+pub mod log_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct LogClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl LogClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> LogClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LogClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LogClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Appends record batches. Requests can be pipelined, and each response carries the correlation_id
+        /// of its request. Responses for the same partition and producer arrive in request order, and all
+        /// others in completion order. After a half-close, the server responds to all pending requests and
+        /// ends the stream.
+        ///
+        /// Read responses while you send: the node stops reading from a stream that has 1,024 batches
+        /// awaiting a response.
+        pub async fn produce(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ProduceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ProduceResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Log/Produce");
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Produce"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Reads record batches. This is a stateless long poll that returns when min_bytes are available,
+        /// the response is full, or max_wait_ms has elapsed.
+        ///
+        /// The node fills each response starting at a partition whose batch did not fit an earlier one, or
+        /// else at a random one, so no partition starves. The entries are always in request order.
+        pub async fn fetch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchRequest>,
+        ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Log/Fetch");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Fetch"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Pushes record batches with credit-based flow control. A whole batch is sent whenever the credit
+        /// is positive, so the credit can be overdrawn by one batch. After a half-close, the stream ends
+        /// when it has no credit or no active partition left. It fails with UNAVAILABLE when the node
+        /// stops or the token expires.
+        pub async fn consume(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ConsumeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ConsumeResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Log/Consume");
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Consume"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Returns the start offset, the end offset or the offset at a timestamp for each partition.
+        pub async fn list_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Log/ListOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Log", "ListOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod log_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LogServer.
+    #[async_trait]
+    pub trait Log: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Produce method.
+        type ProduceStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ProduceResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Appends record batches. Requests can be pipelined, and each response carries the correlation_id
+        /// of its request. Responses for the same partition and producer arrive in request order, and all
+        /// others in completion order. After a half-close, the server responds to all pending requests and
+        /// ends the stream.
+        ///
+        /// Read responses while you send: the node stops reading from a stream that has 1,024 batches
+        /// awaiting a response.
+        async fn produce(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::ProduceStream>, tonic::Status>;
+        /// Reads record batches. This is a stateless long poll that returns when min_bytes are available,
+        /// the response is full, or max_wait_ms has elapsed.
+        ///
+        /// The node fills each response starting at a partition whose batch did not fit an earlier one, or
+        /// else at a random one, so no partition starves. The entries are always in request order.
+        async fn fetch(
+            &self,
+            request: tonic::Request<super::FetchRequest>,
+        ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status>;
+        /// Server streaming response type for the Consume method.
+        type ConsumeStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ConsumeResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Pushes record batches with credit-based flow control. A whole batch is sent whenever the credit
+        /// is positive, so the credit can be overdrawn by one batch. After a half-close, the stream ends
+        /// when it has no credit or no active partition left. It fails with UNAVAILABLE when the node
+        /// stops or the token expires.
+        async fn consume(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::ConsumeStream>, tonic::Status>;
+        /// Returns the start offset, the end offset or the offset at a timestamp for each partition.
+        async fn list_offsets(
+            &self,
+            request: tonic::Request<super::ListOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct LogServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LogServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LogServer<T>
+    where
+        T: Log,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/flotilla.v1.Log/Produce" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProduceSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::StreamingService<super::ProduceRequest>
+                    for ProduceSvc<T> {
+                        type Response = super::ProduceResponse;
+                        type ResponseStream = T::ProduceStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ProduceRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::produce(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProduceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Log/Fetch" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::FetchRequest>
+                    for FetchSvc<T> {
+                        type Response = super::FetchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::fetch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Log/Consume" => {
+                    #[allow(non_camel_case_types)]
+                    struct ConsumeSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::StreamingService<super::ConsumeRequest>
+                    for ConsumeSvc<T> {
+                        type Response = super::ConsumeResponse;
+                        type ResponseStream = T::ConsumeStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ConsumeRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::consume(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ConsumeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Log/ListOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListOffsetsSvc<T: Log>(pub Arc<T>);
+                    impl<T: Log> tonic::server::UnaryService<super::ListOffsetsRequest>
+                    for ListOffsetsSvc<T> {
+                        type Response = super::ListOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::list_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LogServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "flotilla.v1.Log";
+    impl<T> tonic::server::NamedService for LogServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Produces a record to a topic whenever it is due. After an outage, one record replaces all missed
+/// times. Each record has the headers `schedule.name` and `schedule.time`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Schedule {
+    /// Unique in the cluster. It follows the rules of topic names.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Defaults to the partition of the key, or else of the name. A schedule with a key then follows
+    /// that key when partitions are added.
+    #[prost(int32, optional, tag = "3")]
+    pub partition: ::core::option::Option<i32>,
+    /// Minute, hour, day of month, month and day of week, such as `0 3 * * *`. Set this or `every`.
+    #[prost(string, tag = "4")]
+    pub cron: ::prost::alloc::string::String,
+    /// The IANA time zone of `cron`. Defaults to UTC.
+    #[prost(string, tag = "5")]
+    pub zone: ::prost::alloc::string::String,
+    /// A fixed interval, from 1 second to 366 days.
+    #[prost(message, optional, tag = "6")]
+    pub every: ::core::option::Option<::prost_types::Duration>,
+    /// The key, the value and the headers have at most 16 KiB together. Responses contain them only
+    /// for the schedule's creator and for principals that may read the topic.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", optional, tag = "8")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, repeated, tag = "9")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// If set, each record expires this long after it was produced, so that runs do not pile up without
+    /// workers. From 1 second to 366 days. Requires feature level 16.
+    #[prost(message, optional, tag = "15")]
+    pub expire_after: ::core::option::Option<::prost_types::Duration>,
+    /// The principal whose permissions and quota apply to each run.
+    #[prost(string, tag = "10")]
+    pub creator: ::prost::alloc::string::String,
+    #[prost(bool, tag = "11")]
+    pub paused: bool,
+    /// The next three times. Empty while the schedule is paused.
+    #[prost(message, repeated, tag = "12")]
+    pub next_times: ::prost::alloc::vec::Vec<::prost_types::Timestamp>,
+    /// When it last produced a record that was due.
+    #[prost(message, optional, tag = "13")]
+    pub last_run: ::core::option::Option<::prost_types::Timestamp>,
+    /// Why the record that is due has not been produced. It is retried every second.
+    #[prost(string, tag = "14")]
+    pub last_error: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateScheduleRequest {
+    #[prost(message, optional, tag = "1")]
+    pub schedule: ::core::option::Option<Schedule>,
+    /// If true, return the schedule with its next times without creating it.
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
+    /// If true, an existing schedule of this name is updated, and then runs as the caller. It keeps its
+    /// pause, and its next time unless the rule changes. Requires feature level 16. If false, the call
+    /// fails with ALREADY_EXISTS.
+    #[prost(bool, tag = "3")]
+    pub replace: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSchedulesRequest {
+    /// If set, only the schedules of this topic are listed.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSchedulesResponse {
+    /// Up to 100 schedules, ordered by name.
+    #[prost(message, repeated, tag = "1")]
+    pub schedules: ::prost::alloc::vec::Vec<Schedule>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// If false, the schedule is resumed. The times that passed while it was paused are skipped.
+    #[prost(bool, tag = "2")]
+    pub paused: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunScheduleResponse {
+    #[prost(int32, tag = "1")]
+    pub partition: i32,
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteScheduleResponse {}
+/// The lease, retry, ordering and dead-letter settings of a queue group.
+///
+/// A record moves through the states
+/// `AVAILABLE -> ACQUIRED -> ACKNOWLEDGED | DELAYED | ARCHIVING -> ARCHIVED`. Leases and settlements
+/// are replicated through Raft.
+///
+/// A settlement in a transaction moves the record from ACQUIRED to TX_PENDING, where its lease does
+/// not expire. A commit applies the settlement. An abort ends the delivery as a failed attempt, or
+/// without an attempt if the settlement was a release.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueuePolicy {
+    /// The lease duration, unless the worker requests another. Defaults to 30 seconds.
+    #[prost(message, optional, tag = "1")]
+    pub lease_duration: ::core::option::Option<::prost_types::Duration>,
+    /// The number of failed attempts after which a record is dead-lettered. Defaults to 5.
+    #[prost(int32, tag = "2")]
+    pub max_deliveries: i32,
+    /// The maximum number of leased records per partition.
+    #[prost(int32, tag = "3")]
+    pub max_in_flight: i32,
+    #[prost(enumeration = "queue_policy::Order", tag = "4")]
+    pub order: i32,
+    #[prost(message, optional, tag = "5")]
+    pub backoff: ::core::option::Option<queue_policy::Backoff>,
+    /// Defaults to `TOPIC.GROUP.dlq`.
+    #[prost(string, tag = "6")]
+    pub dead_letter_topic: ::prost::alloc::string::String,
+    /// Whether a dead letter contains a copy of the value. If false, it only has headers that refer to
+    /// the original record. Defaults to true.
+    #[prost(bool, optional, tag = "7")]
+    pub dead_letter_copy_value: ::core::option::Option<bool>,
+}
+/// Nested message and enum types in `QueuePolicy`.
+pub mod queue_policy {
+    #[derive(Clone, Copy, PartialEq, ::prost::Message)]
+    pub struct Backoff {
+        #[prost(message, optional, tag = "1")]
+        pub initial: ::core::option::Option<::prost_types::Duration>,
+        #[prost(message, optional, tag = "2")]
+        pub max: ::core::option::Option<::prost_types::Duration>,
+        #[prost(double, tag = "3")]
+        pub multiplier: f64,
+        /// The randomized fraction of each backoff, from 0 to 1. A backoff that omits it has no jitter.
+        #[prost(double, tag = "4")]
+        pub jitter: f64,
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Order {
+        /// Same as ORDER_NONE.
+        Unspecified = 0,
+        None = 1,
+        /// Records with the same key are delivered strictly in order, including across retries.
+        Key = 2,
+    }
+    impl Order {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "ORDER_UNSPECIFIED",
+                Self::None => "ORDER_NONE",
+                Self::Key => "ORDER_KEY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ORDER_UNSPECIFIED" => Some(Self::Unspecified),
+                "ORDER_NONE" => Some(Self::None),
+                "ORDER_KEY" => Some(Self::Key),
+                _ => None,
+            }
+        }
+    }
+}
+/// A number of records per period.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Rate {
+    /// From 1 to 1,000,000,000.
+    #[prost(int64, tag = "1")]
+    pub records: i64,
+    /// A whole number of milliseconds, from 1 millisecond to 1 day.
+    #[prost(message, optional, tag = "2")]
+    pub period: ::core::option::Option<::prost_types::Duration>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReceiveRequest {
+    #[prost(oneof = "receive_request::Request", tags = "1, 2, 3, 4")]
+    pub request: ::core::option::Option<receive_request::Request>,
+}
+/// Nested message and enum types in `ReceiveRequest`.
+pub mod receive_request {
+    /// Replaces the stream's credit, so that a worker can also withdraw it. If it gives credit to a
+    /// stream that had none, the leader responds with `deliveries` or with `empty`. Deliveries that are
+    /// in transit still arrive. Before closing the stream, a worker can wait for them by sending an
+    /// empty `settle` and reading up to its response.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct CreditLimit {
+        /// The total number of records that the stream may deliver, including those that it has already
+        /// delivered. Bytes are not limited.
+        #[prost(int64, tag = "1")]
+        pub records: i64,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Open {
+        #[prost(string, tag = "1")]
+        pub group_id: ::prost::alloc::string::String,
+        /// A UUID that the worker generates once.
+        #[prost(string, tag = "2")]
+        pub member_id: ::prost::alloc::string::String,
+        /// Reserved and ignored. Workers have no epochs, because delivery IDs fence them.
+        #[prost(int64, tag = "3")]
+        pub member_epoch: i64,
+        #[prost(message, repeated, tag = "4")]
+        pub partitions: ::prost::alloc::vec::Vec<super::TopicPartition>,
+        /// The initial credit. If unset, no records are delivered until a Credit message arrives.
+        #[prost(message, optional, tag = "5")]
+        pub credit: ::core::option::Option<super::Credit>,
+        /// If this stream creates the group, the group gets this filter, which requires feature level 6.
+        /// Otherwise the call fails with INVALID_ARGUMENT unless the group has the same filter. If
+        /// unset, the group's filter applies.
+        #[prost(message, optional, tag = "6")]
+        pub filter: ::core::option::Option<super::Filter>,
+        /// When reopening a stream, the delivery IDs that are still in flight. The worker keeps these
+        /// leases. Its other records in these partitions are redelivered to other workers immediately,
+        /// without counting as failed attempts.
+        #[prost(bytes = "bytes", repeated, tag = "7")]
+        pub held: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+        /// Whether the worker supports Delivery.confirm_start. If false, a group with max_deliveries 1
+        /// delivers one record at a time.
+        #[prost(bool, tag = "8")]
+        pub confirms_start: bool,
+        /// If true, the server sends GroupState first, and again whenever it changes.
+        #[prost(bool, tag = "9")]
+        pub report_group: bool,
+        /// If true and the group does not exist in any topic, fail with NOT_FOUND instead of creating it
+        /// with the default policy.
+        #[prost(bool, tag = "10")]
+        pub require_group: bool,
+        #[prost(enumeration = "Probe", tag = "11")]
+        pub probe: i32,
+        /// If true, the worker receives only the group's canary share. Requires report_group and feature
+        /// level 7. Older nodes ignore this field, so check GroupState.canary.
+        #[prost(bool, tag = "12")]
+        pub canary: bool,
+        /// If true, the server sends ReceiveResponse.idle. Older nodes ignore this field, so check
+        /// GroupState.report_idle.
+        #[prost(bool, tag = "13")]
+        pub report_idle: bool,
+        /// In a group with fair_by, the leader stops delivering a tenant's records to this worker after
+        /// consecutive failures. Delivery.tenant is set if it does so.
+        #[prost(message, optional, tag = "14")]
+        pub tenant_breaker: ::core::option::Option<TenantBreaker>,
+        /// Increases with each stream that this member opens. A stream fails without any effect if the
+        /// leader knows a higher one, so a delayed request cannot release running jobs. With 0, the
+        /// stream that arrives last replaces the others.
+        #[prost(uint64, tag = "15")]
+        pub sequence: u64,
+        /// If true, the worker sends CreditLimit instead of Credit, and grants credit to its other
+        /// streams after `empty`. Older nodes ignore this field, so check GroupState.credit_limits.
+        #[prost(bool, tag = "16")]
+        pub credit_limits: bool,
+        /// If true, the server sends ReceiveResponse.cancelled. Older nodes ignore this field.
+        #[prost(bool, tag = "17")]
+        pub report_cancelled: bool,
+    }
+    /// A circuit breaker for each tenant and partition. After a pause, one record is the probe.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct TenantBreaker {
+        /// The number of consecutive failures that opens it. 0 disables it.
+        #[prost(int32, tag = "1")]
+        pub failures: i32,
+        /// The first pause, which each failed probe doubles. Defaults to 1 second; at most 1 hour.
+        #[prost(message, optional, tag = "2")]
+        pub pause: ::core::option::Option<::prost_types::Duration>,
+        /// The longest pause. Defaults to 1 minute; at most 1 hour.
+        #[prost(message, optional, tag = "3")]
+        pub pause_max: ::core::option::Option<::prost_types::Duration>,
+    }
+    /// Delivery mode for a worker that is testing whether an outage is over. Records are delivered one
+    /// at a time from the next priority and tenant, avoiding the oldest, which may be a poison record.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Probe {
+        /// Normal delivery.
+        Unspecified = 0,
+        /// Deliver only records that have no failed attempts.
+        FreshOnly = 1,
+        /// Prefer records that have no failed attempts, but deliver others if there are none.
+        FreshFirst = 2,
+    }
+    impl Probe {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "PROBE_UNSPECIFIED",
+                Self::FreshOnly => "PROBE_FRESH_ONLY",
+                Self::FreshFirst => "PROBE_FRESH_FIRST",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PROBE_UNSPECIFIED" => Some(Self::Unspecified),
+                "PROBE_FRESH_ONLY" => Some(Self::FreshOnly),
+                "PROBE_FRESH_FIRST" => Some(Self::FreshFirst),
+                _ => None,
+            }
+        }
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Request {
+        #[prost(message, tag = "1")]
+        Open(Open),
+        #[prost(message, tag = "2")]
+        Credit(super::Credit),
+        #[prost(message, tag = "3")]
+        Settle(super::SettleRequest),
+        /// Requires GroupState.credit_limits.
+        #[prost(message, tag = "4")]
+        CreditLimit(CreditLimit),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReceiveResponse {
+    #[prost(oneof = "receive_response::Response", tags = "1, 2, 3, 4, 5, 6, 7")]
+    pub response: ::core::option::Option<receive_response::Response>,
+}
+/// Nested message and enum types in `ReceiveResponse`.
+pub mod receive_response {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Empty {}
+    /// Leased jobs that have been cancelled. Their leases remain valid. Release those that have not
+    /// started, and signal the handlers of the others. Any outcome except ACK cancels them.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Cancelled {
+        #[prost(bytes = "bytes", repeated, tag = "1")]
+        pub delivery_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct GroupState {
+        /// True if this stream created the group with the default policy.
+        #[prost(bool, tag = "1")]
+        pub created: bool,
+        /// Unset if the group has the default policy.
+        #[prost(message, optional, tag = "2")]
+        pub custom_policy: ::core::option::Option<super::QueuePolicy>,
+        /// The group's filter, as a canonical expression. Unset if it has none.
+        #[prost(message, optional, tag = "3")]
+        pub filter: ::core::option::Option<super::Filter>,
+        /// As in Group.
+        #[prost(message, optional, tag = "4")]
+        pub max_rate: ::core::option::Option<super::Rate>,
+        #[prost(double, optional, tag = "5")]
+        pub canary_percent: ::core::option::Option<f64>,
+        /// Confirms Open.canary.
+        #[prost(bool, tag = "6")]
+        pub canary: bool,
+        /// Confirms Open.report_idle.
+        #[prost(bool, tag = "7")]
+        pub report_idle: bool,
+        /// As in Group.
+        #[prost(string, tag = "8")]
+        pub priority_by: ::prost::alloc::string::String,
+        #[prost(string, tag = "9")]
+        pub fair_by: ::prost::alloc::string::String,
+        #[prost(int32, tag = "10")]
+        pub max_in_flight_per_tenant: i32,
+        #[prost(map = "string, string", tag = "11")]
+        pub queue_settings: ::std::collections::HashMap<
+            ::prost::alloc::string::String,
+            ::prost::alloc::string::String,
+        >,
+        /// Confirms Open.credit_limits.
+        #[prost(bool, tag = "12")]
+        pub credit_limits: bool,
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Response {
+        #[prost(message, tag = "1")]
+        Deliveries(super::Deliveries),
+        #[prost(message, tag = "2")]
+        Settled(super::SettleResponse),
+        /// Notifies the worker that it has lost leases.
+        #[prost(message, tag = "3")]
+        LeaseLost(super::LeaseLost),
+        /// Sent only if Open.report_group is set.
+        #[prost(message, tag = "4")]
+        Group(GroupState),
+        /// Sent only if Open.report_idle is set. True if the worker has credit and the leader has found
+        /// no record to deliver to it. This holds until the next `deliveries` or `settled`, or until
+        /// `idle` is false, which means that the leader is scanning a new backlog.
+        #[prost(bool, tag = "5")]
+        Idle(bool),
+        /// Responds to a CreditLimit for which the leader has no record now. The credit remains.
+        #[prost(message, tag = "6")]
+        Empty(Empty),
+        /// Sent only if Open.report_cancelled is set, and again on each stream that names them in `held`.
+        #[prost(message, tag = "7")]
+        Cancelled(Cancelled),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Deliveries {
+    #[prost(message, repeated, tag = "1")]
+    pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Delivery {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    /// Identifies this delivery. Only the ID of the latest delivery can settle the record.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub delivery_id: ::prost::bytes::Bytes,
+    /// The attempt number: the number of failed attempts plus one.
+    #[prost(int32, tag = "5")]
+    pub delivery_count: i32,
+    /// The number of times that the record has been delivered.
+    #[prost(int32, tag = "6")]
+    pub acquire_count: i32,
+    #[prost(message, optional, tag = "7")]
+    pub lease_expires: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(int64, tag = "8")]
+    pub timestamp_ms: i64,
+    #[prost(message, optional, tag = "9")]
+    pub record: ::core::option::Option<Record>,
+    #[prost(int32, optional, tag = "10")]
+    pub schema_id: ::core::option::Option<i32>,
+    /// If true, extend the lease and wait for the response before processing the record. If the lease
+    /// expires without an extension, it does not count as a failed attempt. Set only on streams with
+    /// Open.confirms_start.
+    #[prost(bool, tag = "11")]
+    pub confirm_start: bool,
+    /// From 0 to 9, if the group has priority_by. Start prefetched records with a higher one first.
+    #[prost(int32, optional, tag = "12")]
+    pub priority: ::core::option::Option<i32>,
+    /// A hash of the record's tenant, if Open.tenant_breaker applies to it. A breaker for the whole
+    /// worker should then count each tenant only once in a series of failures.
+    #[prost(fixed64, optional, tag = "13")]
+    pub tenant: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseLost {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub delivery_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PullRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// 0 is treated as 1. A response has at most 1,000 records or 3 MiB.
+    #[prost(int32, tag = "3")]
+    pub max_records: i32,
+    /// How long to wait for the first record. The node's broker.fetch_wait_max limits it. Set a longer
+    /// gRPC deadline.
+    #[prost(int32, tag = "4")]
+    pub max_wait_ms: i32,
+    /// Overrides the lease duration of the group.
+    #[prost(message, optional, tag = "5")]
+    pub lease_duration: ::core::option::Option<::prost_types::Duration>,
+    /// If true, the worker receives only the group's canary share. Requires feature level 7. Older
+    /// nodes ignore this field, so check PullResponse.canary.
+    #[prost(bool, tag = "6")]
+    pub canary: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PullResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
+    /// Confirms PullRequest.canary.
+    #[prost(bool, tag = "2")]
+    pub canary: bool,
+    /// Problems that did not prevent the call, such as a group that it has created. Log them.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// At most 10,000.
+    #[prost(message, repeated, tag = "2")]
+    pub settlements: ::prost::alloc::vec::Vec<settle_request::Settlement>,
+}
+/// Nested message and enum types in `SettleRequest`.
+pub mod settle_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Settlement {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub delivery_id: ::prost::bytes::Bytes,
+        #[prost(enumeration = "Outcome", tag = "2")]
+        pub outcome: i32,
+        /// For RETRY, overrides the backoff. For EXTEND, the new lease duration. A RELEASE with a delay
+        /// snoozes the record: it never uses an attempt, however often it is repeated.
+        #[prost(message, optional, tag = "3")]
+        pub delay: ::core::option::Option<::prost_types::Duration>,
+        /// The failure reason, which is stored with the dead letter.
+        #[prost(string, tag = "4")]
+        pub reason: ::prost::alloc::string::String,
+        /// For RELEASE, indicates that the record was only prefetched or displayed. Without this flag,
+        /// releases of a record are delayed by the backoff after the 3rd and count as failed attempts
+        /// after the 20th.
+        #[prost(bool, tag = "5")]
+        pub unprocessed: bool,
+        /// Where the failure occurred, such as stack frames, innermost first, or the last lines of stderr.
+        /// It gets the space that `reason` leaves. Ignored below feature level 17.
+        #[prost(string, tag = "6")]
+        pub stack: ::prost::alloc::string::String,
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Outcome {
+        Unspecified = 0,
+        /// The record was processed successfully. From feature level 17, this also succeeds after the
+        /// lease has expired, until the record is delivered again or dead-lettered. So does repeating it.
+        Ack = 1,
+        /// Return the record to the queue. This does not count as a failed attempt.
+        Release = 2,
+        /// Processing failed. This counts as a failed attempt, and the record is redelivered after the
+        /// backoff.
+        Retry = 3,
+        /// The record can never be processed. It is dead-lettered immediately.
+        Reject = 4,
+        /// Processing is still in progress. Extend the lease.
+        Extend = 5,
+    }
+    impl Outcome {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "OUTCOME_UNSPECIFIED",
+                Self::Ack => "OUTCOME_ACK",
+                Self::Release => "OUTCOME_RELEASE",
+                Self::Retry => "OUTCOME_RETRY",
+                Self::Reject => "OUTCOME_REJECT",
+                Self::Extend => "OUTCOME_EXTEND",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
+                "OUTCOME_ACK" => Some(Self::Ack),
+                "OUTCOME_RELEASE" => Some(Self::Release),
+                "OUTCOME_RETRY" => Some(Self::Retry),
+                "OUTCOME_REJECT" => Some(Self::Reject),
+                "OUTCOME_EXTEND" => Some(Self::Extend),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleResult {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub delivery_id: ::prost::bytes::Bytes,
+    /// Set if the settlement failed, typically with LEASE_EXPIRED or INVALID_RECORD_STATE. The
+    /// metadata entry `applied` is "true" if an earlier request with the same delivery_id and outcome
+    /// took effect, "false" if none did, and absent if the leader cannot determine this.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+    /// Set in the result of an extension if the job has been cancelled, so its handler may stop.
+    #[prost(bool, tag = "3")]
+    pub cancel_requested: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleResponse {
+    /// One result per settlement, in request order.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<SettleResult>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CancelRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Set exactly one of key, filter, positions and message_id. Only the records that were stored
+    /// before the first call are affected.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, optional, tag = "4")]
+    pub filter: ::core::option::Option<Filter>,
+    /// At most 10,000.
+    #[prost(message, repeated, tag = "5")]
+    pub positions: ::prost::alloc::vec::Vec<cancel_request::Position>,
+    /// If true, only count the records.
+    #[prost(bool, tag = "6")]
+    pub validate_only: bool,
+    #[prost(string, tag = "7")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Requires feature level 16.
+    #[prost(string, tag = "8")]
+    pub message_id: ::prost::alloc::string::String,
+    /// If true, leased jobs lose their leases and are cancelled at once. Their handlers may still be
+    /// running when the next job of a key is delivered. Requires feature level 17. Older nodes ignore
+    /// this field, and count the jobs as `leased`.
+    #[prost(bool, tag = "9")]
+    pub revoke_leases: bool,
+}
+/// Nested message and enum types in `CancelRequest`.
+pub mod cancel_request {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Position {
+        #[prost(int32, tag = "1")]
+        pub partition: i32,
+        #[prost(int64, tag = "2")]
+        pub offset: i64,
+    }
+}
+/// The unsettled records that this call has matched. All counts are 0 if there were none.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelResponse {
+    /// These records are not delivered afterwards, unless a seek reopens them. Records that a failed
+    /// call has cancelled are not counted by its retry.
+    #[prost(int64, tag = "1")]
+    pub cancelled: i64,
+    /// A worker holds them and may still acknowledge them. From feature level 16, any other outcome
+    /// cancels them.
+    #[prost(int64, tag = "2")]
+    pub leased: i64,
+    /// Like `leased`, but an open transaction has a settlement for them.
+    #[prost(int64, tag = "3")]
+    pub pending_commit: i64,
+    /// Replayed dead letters, which cannot be cancelled below feature level 16.
+    #[prost(int64, tag = "4")]
+    pub replayed: i64,
+    /// Not cancelled, because they wait to be stored as dead letters.
+    #[prost(int64, tag = "5")]
+    pub archiving: i64,
+    /// Empty once all partitions have been searched.
+    #[prost(string, tag = "6")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// True if the records in `leased` and `pending_commit` are not delivered again.
+    #[prost(bool, tag = "7")]
+    pub covers_leased: bool,
+}
+/// Selects jobs. Set at most one field. All except `positions` make the leaders scan the topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JobSelector {
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(string, tag = "2")]
+    pub message_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub filter: ::core::option::Option<Filter>,
+    /// At most 10,000.
+    #[prost(message, repeated, tag = "4")]
+    pub positions: ::prost::alloc::vec::Vec<cancel_request::Position>,
+}
+/// A record and its state in one queue group. To get its value, read its position.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Job {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    #[prost(enumeration = "job::State", tag = "4")]
+    pub state: i32,
+    /// The failed attempts, plus the running one. Not kept for finished, cancelled and skipped jobs,
+    /// like the next two fields.
+    #[prost(int32, tag = "5")]
+    pub attempts: i32,
+    /// The first 256 bytes of the reason of the last failed attempt.
+    #[prost(string, tag = "6")]
+    pub last_error: ::prost::alloc::string::String,
+    /// The member ID or the address of the worker that holds it, or else of the last one that failed.
+    #[prost(string, tag = "7")]
+    pub worker: ::prost::alloc::string::String,
+    /// When a waiting, delayed or retrying job became or becomes due.
+    #[prost(message, optional, tag = "8")]
+    pub due: ::core::option::Option<::prost_types::Timestamp>,
+    /// Set while it is running.
+    #[prost(message, optional, tag = "9")]
+    pub lease_expires: ::core::option::Option<::prost_types::Timestamp>,
+    /// It was cancelled while running, so this attempt is its last.
+    #[prost(bool, tag = "10")]
+    pub cancel_requested: bool,
+    /// The first 1,024 bytes of its key.
+    #[prost(bytes = "bytes", optional, tag = "11")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(string, tag = "12")]
+    pub message_id: ::prost::alloc::string::String,
+    /// The trace in which it was produced.
+    #[prost(string, tag = "13")]
+    pub trace_id: ::prost::alloc::string::String,
+    /// When it was stored.
+    #[prost(message, optional, tag = "14")]
+    pub enqueued: ::core::option::Option<::prost_types::Timestamp>,
+    /// The start of Settlement.stack of the last failed attempt. It shares the bytes of `last_error`.
+    #[prost(string, tag = "15")]
+    pub stack: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Job`.
+pub mod job {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// It is due, and waits for a worker or for an earlier job with the same key.
+        Waiting = 1,
+        /// Its producer has delayed it, or it was snoozed or rescheduled.
+        Delayed = 2,
+        /// A worker holds it.
+        Running = 3,
+        /// It has failed, and waits for its next attempt.
+        Retrying = 4,
+        /// It was rejected, or has used all its attempts.
+        Dead = 5,
+        Cancelled = 6,
+        /// A worker has acknowledged it.
+        Finished = 7,
+        /// Its expiry time passed before it was processed.
+        Expired = 8,
+        /// The group's filter excludes it, the group started or was moved after it, or the group has the
+        /// setting `unique` and another job with its key was waiting.
+        Skipped = 9,
+        /// It is not delivered again, but the partition no longer knows why.
+        Settled = 10,
+        /// Its producer's transaction is open.
+        Uncommitted = 11,
+        /// Retention or a trim has deleted it.
+        Deleted = 12,
+        /// There is no record at this position.
+        Unknown = 13,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Waiting => "STATE_WAITING",
+                Self::Delayed => "STATE_DELAYED",
+                Self::Running => "STATE_RUNNING",
+                Self::Retrying => "STATE_RETRYING",
+                Self::Dead => "STATE_DEAD",
+                Self::Cancelled => "STATE_CANCELLED",
+                Self::Finished => "STATE_FINISHED",
+                Self::Expired => "STATE_EXPIRED",
+                Self::Skipped => "STATE_SKIPPED",
+                Self::Settled => "STATE_SETTLED",
+                Self::Uncommitted => "STATE_UNCOMMITTED",
+                Self::Deleted => "STATE_DELETED",
+                Self::Unknown => "STATE_UNKNOWN",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATE_WAITING" => Some(Self::Waiting),
+                "STATE_DELAYED" => Some(Self::Delayed),
+                "STATE_RUNNING" => Some(Self::Running),
+                "STATE_RETRYING" => Some(Self::Retrying),
+                "STATE_DEAD" => Some(Self::Dead),
+                "STATE_CANCELLED" => Some(Self::Cancelled),
+                "STATE_FINISHED" => Some(Self::Finished),
+                "STATE_EXPIRED" => Some(Self::Expired),
+                "STATE_SKIPPED" => Some(Self::Skipped),
+                "STATE_SETTLED" => Some(Self::Settled),
+                "STATE_UNCOMMITTED" => Some(Self::Uncommitted),
+                "STATE_DELETED" => Some(Self::Deleted),
+                "STATE_UNKNOWN" => Some(Self::Unknown),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryJobRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    #[prost(int64, tag = "4")]
+    pub offset: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryJobResponse {
+    /// The state that the job had. A waiting job is left unchanged.
+    #[prost(enumeration = "job::State", tag = "1")]
+    pub previous_state: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQueuesRequest {
+    /// If set, only this group is listed.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Defaults to 1,000, which is also the maximum.
+    #[prost(int32, tag = "2")]
+    pub page_size: i32,
+    #[prost(string, tag = "3")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQueuesResponse {
+    /// Ordered by name.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<QueueOverview>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// A queue group, in the topics that the caller may describe. The leaders keep the results of attempts
+/// in memory for an hour, so a restart removes a node's share of the rates.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueOverview {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(enumeration = "queue_overview::State", tag = "3")]
+    pub state: i32,
+    /// All unsettled jobs. Besides the next four counts, it includes the jobs that wait for a
+    /// transaction or for their dead letter.
+    #[prost(int64, tag = "4")]
+    pub depth: i64,
+    /// The number of jobs in each Job.State.
+    #[prost(int64, tag = "5")]
+    pub waiting: i64,
+    #[prost(int64, tag = "6")]
+    pub delayed: i64,
+    #[prost(int64, tag = "7")]
+    pub running: i64,
+    #[prost(int64, tag = "8")]
+    pub retrying: i64,
+    /// The dead letters that were not replayed or purged. An upper bound if their topic is shared.
+    #[prost(int64, tag = "9")]
+    pub dead: i64,
+    /// The workers with a stream.
+    #[prost(int64, tag = "10")]
+    pub workers: i64,
+    /// The longest time for which an unsettled job has been due.
+    #[prost(message, optional, tag = "11")]
+    pub oldest_age: ::core::option::Option<::prost_types::Duration>,
+    /// Acknowledged and failed attempts, over the last 60 to 90 seconds.
+    #[prost(double, tag = "12")]
+    pub completed_per_minute: f64,
+    #[prost(double, tag = "13")]
+    pub failed_per_minute: f64,
+    /// The attempts that have failed since the last acknowledgement.
+    #[prost(int64, tag = "14")]
+    pub consecutive_failures: i64,
+    /// The first line of the latest failure's reason. Empty without `read` on its topic.
+    #[prost(string, tag = "15")]
+    pub last_error: ::prost::alloc::string::String,
+    /// Set while the group is paused. A time in the year 9999 means until it is resumed.
+    #[prost(message, optional, tag = "16")]
+    pub paused_until: ::core::option::Option<::prost_types::Timestamp>,
+    /// True if a leader did not report, so that the counts are lower bounds.
+    #[prost(bool, tag = "17")]
+    pub partial: bool,
+}
+/// Nested message and enum types in `QueueOverview`.
+pub mod queue_overview {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// It has no workers, and none has requested jobs in the last 10 seconds.
+        Idle = 1,
+        Active = 2,
+        Paused = 3,
+        /// Its last three attempts have failed, or all attempts of the last hour.
+        Failing = 4,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Idle => "STATE_IDLE",
+                Self::Active => "STATE_ACTIVE",
+                Self::Paused => "STATE_PAUSED",
+                Self::Failing => "STATE_FAILING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATE_IDLE" => Some(Self::Idle),
+                "STATE_ACTIVE" => Some(Self::Active),
+                "STATE_PAUSED" => Some(Self::Paused),
+                "STATE_FAILING" => Some(Self::Failing),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteQueueRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// If true, the call succeeds although the group has workers or running jobs. A client that has
+    /// pulled in the last 10 seconds is a worker.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+    /// If true, nothing is deleted, and the response describes what would be.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeleteQueueResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub deleted_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The group's topics and dead-letter topics that remain, each with the reason.
+    #[prost(map = "string, string", tag = "2")]
+    pub kept_topics: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetJobRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    #[prost(int64, tag = "4")]
+    pub offset: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobsRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// If unset, all jobs are selected.
+    #[prost(message, optional, tag = "3")]
+    pub selector: ::core::option::Option<JobSelector>,
+    /// If empty, jobs in all states are listed.
+    #[prost(enumeration = "job::State", repeated, tag = "4")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+    /// Defaults to 100; at most 1,000.
+    #[prost(int32, tag = "5")]
+    pub page_size: i32,
+    #[prost(string, tag = "6")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobsResponse {
+    /// The jobs of each partition are in log order, also across pages.
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<Job>,
+    /// Empty once all partitions have been searched.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RescheduleRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Required.
+    #[prost(message, optional, tag = "3")]
+    pub selector: ::core::option::Option<JobSelector>,
+    /// Set one of `due` and `delay`, at most 366 days ahead. It replaces the producer's delivery time
+    /// and any backoff, but not the expiry time. A time in the past makes the jobs due now.
+    #[prost(message, optional, tag = "4")]
+    pub due: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "5")]
+    pub delay: ::core::option::Option<::prost_types::Duration>,
+    /// If true, only count the jobs.
+    #[prost(bool, tag = "6")]
+    pub validate_only: bool,
+    #[prost(string, tag = "7")]
+    pub page_token: ::prost::alloc::string::String,
+    /// If true, leased jobs lose their leases and are rescheduled too, without using an attempt. As in
+    /// CancelRequest.
+    #[prost(bool, tag = "8")]
+    pub revoke_leases: bool,
+}
+/// The unsettled jobs that this call has matched.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RescheduleResponse {
+    #[prost(int64, tag = "1")]
+    pub rescheduled: i64,
+    /// Not changed, because a worker holds them.
+    #[prost(int64, tag = "2")]
+    pub leased: i64,
+    /// Empty once all partitions have been searched.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeadLetter {
+    /// The topic, partition and offset identify the original record.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    #[prost(string, tag = "4")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "dead_letter::Cause", tag = "5")]
+    pub cause: i32,
+    #[prost(string, tag = "6")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(int32, tag = "7")]
+    pub delivery_count: i32,
+    #[prost(message, optional, tag = "8")]
+    pub first_delivery: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "9")]
+    pub dead_lettered: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(string, tag = "10")]
+    pub trace_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "11")]
+    pub record: ::core::option::Option<Record>,
+    #[prost(message, optional, tag = "12")]
+    pub stored_in: ::core::option::Option<TopicPartition>,
+    #[prost(int64, tag = "13")]
+    pub stored_offset: i64,
+    /// The timestamp of the original record. Older nodes leave it unset.
+    #[prost(int64, optional, tag = "14")]
+    pub timestamp_ms: ::core::option::Option<i64>,
+    /// The delivery and expiry times of the original record. They are not set in `record`, and a
+    /// replay ignores them.
+    #[prost(int64, optional, tag = "15")]
+    pub deliver_at_ms: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "16")]
+    pub expire_at_ms: ::core::option::Option<i64>,
+    /// The record's correlation-id header as text, even if `record` is unset. Empty if it has none.
+    #[prost(string, tag = "17")]
+    pub correlation_id: ::prost::alloc::string::String,
+    /// The schema_id of the original batch.
+    #[prost(int32, optional, tag = "18")]
+    pub schema_id: ::core::option::Option<i32>,
+    /// Settlement.stack of the last attempt. With `reason`, it has at most 1,024 bytes.
+    #[prost(string, tag = "19")]
+    pub stack: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `DeadLetter`.
+pub mod dead_letter {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cause {
+        Unspecified = 0,
+        MaxDeliveries = 1,
+        Rejected = 2,
+        Expired = 3,
+        InvalidRecord = 4,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "CAUSE_UNSPECIFIED",
+                Self::MaxDeliveries => "CAUSE_MAX_DELIVERIES",
+                Self::Rejected => "CAUSE_REJECTED",
+                Self::Expired => "CAUSE_EXPIRED",
+                Self::InvalidRecord => "CAUSE_INVALID_RECORD",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+                "CAUSE_MAX_DELIVERIES" => Some(Self::MaxDeliveries),
+                "CAUSE_REJECTED" => Some(Self::Rejected),
+                "CAUSE_EXPIRED" => Some(Self::Expired),
+                "CAUSE_INVALID_RECORD" => Some(Self::InvalidRecord),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDeadLettersRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub page_size: i32,
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Optional filter, such as `cause=REJECTED reason~timeout age<1h correlation_id=trip-7`. From
+    /// release 0.4, `job=0@3` selects a partition and offset.
+    #[prost(string, tag = "5")]
+    pub filter: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDeadLettersResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub dead_letters: ::prost::alloc::vec::Vec<DeadLetter>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub total_count: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplayDeadLettersRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub filter: ::prost::alloc::string::String,
+    /// Selects dead letters by DeadLetter.stored_offset instead of by filter.
+    #[prost(int64, repeated, tag = "4")]
+    pub stored_offsets: ::prost::alloc::vec::Vec<i64>,
+    #[prost(enumeration = "replay_dead_letters_request::Mode", tag = "5")]
+    pub mode: i32,
+    #[prost(int32, tag = "6")]
+    pub records_per_second: i32,
+    #[prost(bool, tag = "7")]
+    pub validate_only: bool,
+    /// If set, replaces records_per_second. Set that field to -1, so that an older node refuses the
+    /// request instead of ignoring the limit.
+    #[prost(message, optional, tag = "8")]
+    pub rate: ::core::option::Option<Rate>,
+}
+/// Nested message and enum types in `ReplayDeadLettersRequest`.
+pub mod replay_dead_letters_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Mode {
+        /// Same as MODE_REDELIVER.
+        Unspecified = 0,
+        /// Redeliver the record only to the group that dead-lettered it.
+        Redeliver = 1,
+        /// Append the record to the source topic, where every group receives it.
+        Republish = 2,
+    }
+    impl Mode {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "MODE_UNSPECIFIED",
+                Self::Redeliver => "MODE_REDELIVER",
+                Self::Republish => "MODE_REPUBLISH",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "MODE_UNSPECIFIED" => Some(Self::Unspecified),
+                "MODE_REDELIVER" => Some(Self::Redeliver),
+                "MODE_REPUBLISH" => Some(Self::Republish),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeDeadLettersRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub filter: ::prost::alloc::string::String,
+    #[prost(int64, repeated, tag = "4")]
+    pub stored_offsets: ::prost::alloc::vec::Vec<i64>,
+    #[prost(bool, tag = "5")]
+    pub validate_only: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeadLetterProgress {
+    #[prost(int64, tag = "1")]
+    pub matched: i64,
+    #[prost(int64, tag = "2")]
+    pub done: i64,
+    #[prost(int64, tag = "3")]
+    pub failed: i64,
+    #[prost(bool, tag = "4")]
+    pub finished: bool,
+    /// A breakdown of `failed` by cause.
+    #[prost(message, repeated, tag = "5")]
+    pub failures: ::prost::alloc::vec::Vec<dead_letter_progress::Failure>,
+}
+/// Nested message and enum types in `DeadLetterProgress`.
+pub mod dead_letter_progress {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Failure {
+        /// A human-readable description.
+        #[prost(string, tag = "1")]
+        pub cause: ::prost::alloc::string::String,
+        #[prost(int64, tag = "2")]
+        pub count: i64,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StatsRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// If empty, all topics in which the group has state are included.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StatsResponse {
+    /// One entry for each partition of the topics, including partitions in which the group has no
+    /// state.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<stats_response::PartitionStats>,
+}
+/// Nested message and enum types in `StatsResponse`.
+pub mod stats_response {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct PartitionStats {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(int32, tag = "2")]
+        pub partition: i32,
+        /// Set if the partition leader could not be queried. The remaining fields are then not valid.
+        #[prost(message, optional, tag = "3")]
+        pub error: ::core::option::Option<super::Error>,
+        /// Records that are ready for delivery, including those that have never been delivered.
+        #[prost(int64, tag = "4")]
+        pub available: i64,
+        /// Records that are leased to a worker.
+        #[prost(int64, tag = "5")]
+        pub acquired: i64,
+        /// Records that are waiting for their backoff or their deliver_at_ms time.
+        #[prost(int64, tag = "6")]
+        pub delayed: i64,
+        /// With ORDER_KEY, records that are waiting for an earlier record with the same key.
+        #[prost(int64, tag = "7")]
+        pub blocked: i64,
+        /// Records that have expired or failed and are not yet stored in the dead-letter topic.
+        #[prost(int64, tag = "8")]
+        pub archiving: i64,
+        /// The longest time for which an unsettled record has been due. Unset if all are settled.
+        #[prost(message, optional, tag = "9")]
+        pub oldest_age: ::core::option::Option<::prost_types::Duration>,
+        /// Records that the group keeps beyond the topic's retention time.
+        #[prost(int64, tag = "10")]
+        pub past_retention: i64,
+        /// Records that retention_bytes or a trim deleted before they were settled, since the group was
+        /// created.
+        #[prost(int64, tag = "11")]
+        pub dropped: i64,
+        /// Records that are part of an open transaction or follow its first record. Records of aborted
+        /// transactions are not counted in any field.
+        #[prost(int64, tag = "12")]
+        pub in_transaction: i64,
+        /// The oldest open transaction, if records of the group wait for it.
+        #[prost(string, tag = "13")]
+        pub transactional_id: ::prost::alloc::string::String,
+        /// Not a state: how many of the counted records the leader has not examined, so that they may be
+        /// in another state, aborted or excluded by the filter. The counts are exact if this is 0.
+        #[prost(int64, tag = "14")]
+        pub unscanned: i64,
+        /// Set while the group is paused. Available records are not delivered until then.
+        #[prost(message, optional, tag = "15")]
+        pub paused_until: ::core::option::Option<::prost_types::Timestamp>,
+        /// Set if the group has a canary share or canary workers, once a worker has used the leader.
+        #[prost(message, optional, tag = "16")]
+        pub stable: ::core::option::Option<SideStats>,
+        #[prost(message, optional, tag = "17")]
+        pub canary: ::core::option::Option<SideStats>,
+        /// Not a state: how many of the acquired records have a settlement in an open transaction.
+        #[prost(int64, tag = "18")]
+        pub pending_commit: i64,
+        /// The transaction of the first of these records.
+        #[prost(string, tag = "19")]
+        pub pending_transactional_id: ::prost::alloc::string::String,
+    }
+    /// The results of the stable or the canary workers. The counts restart when the canary share is
+    /// removed, the partition's leader changes or a seek reopens records.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct SideStats {
+        /// The number of workers with a stream.
+        #[prost(int64, tag = "1")]
+        pub workers: i64,
+        #[prost(int64, tag = "2")]
+        pub acknowledged: i64,
+        #[prost(int64, tag = "3")]
+        pub retried: i64,
+        #[prost(int64, tag = "4")]
+        pub rejected: i64,
+        #[prost(int64, tag = "5")]
+        pub released: i64,
+        #[prost(int64, tag = "6")]
+        pub lease_expired: i64,
+        /// The total time from delivery to settlement of the acknowledged records.
+        #[prost(message, optional, tag = "7")]
+        pub processing_time: ::core::option::Option<::prost_types::Duration>,
+    }
+}
+/// Generated client implementations.
+pub mod queue_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct QueueClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl QueueClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> QueueClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueueClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueueClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Streams records with credit-based flow control and accepts settlements on the same stream. Send
+        /// this call to the partition leader. Leases remain valid after the stream ends. If the group does
+        /// not exist, it is created with the default policy.
+        pub async fn receive(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ReceiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReceiveResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/Receive",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Receive"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Leases records with a long poll, for simple clients. Any node accepts this call and collects
+        /// records from the partition leaders. If the group does not exist, it is created with the default
+        /// policy. The caller counts as a worker for 10 seconds. If the group is deleted in that time, its
+        /// pulls fail with NOT_FOUND.
+        ///
+        /// A lost response costs each of its records one delivery attempt: a retry does not return them,
+        /// and their leases expire. A record that reaches max_deliveries this way is dead-lettered
+        /// although no worker processed it. Keep max_records and lease_duration small, and avoid
+        /// cancelling the call.
+        ///
+        /// An empty response does not prove that the queue is empty. The node skips partitions without a
+        /// reachable leader, and fails only if it cannot query any. The response is also empty if the
+        /// client is throttled, the group is paused, or all remaining records are leased, delayed, or at
+        /// or after the first offset of an open transaction. Use Stats to check whether a queue is
+        /// drained.
+        pub async fn pull(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PullRequest>,
+        ) -> std::result::Result<tonic::Response<super::PullResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/Pull");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Pull"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges, releases, retries or rejects leased records, or extends their leases. The status
+        /// is OK even if all settlements failed, so check every result.
+        pub async fn settle(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/Settle");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Settle"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the dead letters of a group and topic.
+        pub async fn list_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeadLettersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/ListDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListDeadLetters"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Redelivers or republishes dead letters, and streams the progress.
+        pub async fn replay_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReplayDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::DeadLetterProgress>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/ReplayDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "ReplayDeadLetters"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Permanently deletes dead letters, and streams the progress.
+        pub async fn purge_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::DeadLetterProgress>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/PurgeDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "PurgeDeadLetters"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Returns the queue depth by record state and the age of the oldest record. Any node accepts this
+        /// call and queries the partition leaders.
+        pub async fn stats(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StatsRequest>,
+        ) -> std::result::Result<tonic::Response<super::StatsResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/Stats");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Stats"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the state of the job at a position, without a scan. Requires feature level 16.
+        pub async fn get_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::Job>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/GetJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "GetJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists jobs with their states. Each call reads a bounded part of the topic, so a page may be
+        /// empty although there is a next one. Requires feature level 16.
+        pub async fn list_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/ListJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the due time of jobs. Repeat the call with each next_page_token. Requires feature
+        /// level 16.
+        pub async fn reschedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RescheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RescheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/Reschedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "Reschedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Runs a dead, retrying or delayed job now, only in this group. A dead job starts again at its
+        /// first attempt. Fails with INVALID_ARGUMENT for a job that is running or was settled otherwise,
+        /// so do not retry it after an unknown outcome. Requires feature level 17.
+        pub async fn retry_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RetryJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetryJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/RetryJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "RetryJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists queue groups with their depth, rates and last error. It confirms no leadership, so the
+        /// counts may be slightly stale. Requires feature level 16.
+        pub async fn list_queues(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/ListQueues",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListQueues"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a queue group. Also deletes the topic that was created for it and its default
+        /// dead-letter topic, unless another group uses them. Only Changes.Change can confirm the deletion
+        /// of schedules. It is not idempotent, so do not retry it after an unknown outcome. Requires
+        /// feature level 16.
+        pub async fn delete_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/DeleteQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "DeleteQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
+        /// next_page_token, and add up the counts. After an error, retry with the same token. This call
+        /// and the following ones require feature level 15.
+        pub async fn cancel(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelRequest>,
+        ) -> std::result::Result<tonic::Response<super::CancelResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/Cancel");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Cancel"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a schedule, which produces with the caller's permissions. It is not idempotent without
+        /// `replace`, so do not retry it after an unknown outcome.
+        pub async fn create_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/CreateSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "CreateSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the schedules of the topics that the caller may describe.
+        pub async fn list_schedules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSchedulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchedulesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/ListSchedules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListSchedules"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Pauses or resumes a schedule.
+        pub async fn pause_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/PauseSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "PauseSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Produces a schedule's record now, in addition to its regular times. It is not idempotent, so do
+        /// not retry it after an unknown outcome.
+        pub async fn run_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/RunSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "RunSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a schedule. Its records remain. It is not idempotent, so do not retry it after an
+        /// unknown outcome.
+        pub async fn delete_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/DeleteSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "DeleteSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod queue_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with QueueServer.
+    #[async_trait]
+    pub trait Queue: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Receive method.
+        type ReceiveStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReceiveResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams records with credit-based flow control and accepts settlements on the same stream. Send
+        /// this call to the partition leader. Leases remain valid after the stream ends. If the group does
+        /// not exist, it is created with the default policy.
+        async fn receive(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ReceiveRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::ReceiveStream>, tonic::Status>;
+        /// Leases records with a long poll, for simple clients. Any node accepts this call and collects
+        /// records from the partition leaders. If the group does not exist, it is created with the default
+        /// policy. The caller counts as a worker for 10 seconds. If the group is deleted in that time, its
+        /// pulls fail with NOT_FOUND.
+        ///
+        /// A lost response costs each of its records one delivery attempt: a retry does not return them,
+        /// and their leases expire. A record that reaches max_deliveries this way is dead-lettered
+        /// although no worker processed it. Keep max_records and lease_duration small, and avoid
+        /// cancelling the call.
+        ///
+        /// An empty response does not prove that the queue is empty. The node skips partitions without a
+        /// reachable leader, and fails only if it cannot query any. The response is also empty if the
+        /// client is throttled, the group is paused, or all remaining records are leased, delayed, or at
+        /// or after the first offset of an open transaction. Use Stats to check whether a queue is
+        /// drained.
+        async fn pull(
+            &self,
+            request: tonic::Request<super::PullRequest>,
+        ) -> std::result::Result<tonic::Response<super::PullResponse>, tonic::Status>;
+        /// Acknowledges, releases, retries or rejects leased records, or extends their leases. The status
+        /// is OK even if all settlements failed, so check every result.
+        async fn settle(
+            &self,
+            request: tonic::Request<super::SettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
+        /// Lists the dead letters of a group and topic.
+        async fn list_dead_letters(
+            &self,
+            request: tonic::Request<super::ListDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeadLettersResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the ReplayDeadLetters method.
+        type ReplayDeadLettersStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::DeadLetterProgress, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Redelivers or republishes dead letters, and streams the progress.
+        async fn replay_dead_letters(
+            &self,
+            request: tonic::Request<super::ReplayDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ReplayDeadLettersStream>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the PurgeDeadLetters method.
+        type PurgeDeadLettersStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::DeadLetterProgress, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Permanently deletes dead letters, and streams the progress.
+        async fn purge_dead_letters(
+            &self,
+            request: tonic::Request<super::PurgeDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::PurgeDeadLettersStream>,
+            tonic::Status,
+        >;
+        /// Returns the queue depth by record state and the age of the oldest record. Any node accepts this
+        /// call and queries the partition leaders.
+        async fn stats(
+            &self,
+            request: tonic::Request<super::StatsRequest>,
+        ) -> std::result::Result<tonic::Response<super::StatsResponse>, tonic::Status>;
+        /// Returns the state of the job at a position, without a scan. Requires feature level 16.
+        async fn get_job(
+            &self,
+            request: tonic::Request<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::Job>, tonic::Status>;
+        /// Lists jobs with their states. Each call reads a bounded part of the topic, so a page may be
+        /// empty although there is a next one. Requires feature level 16.
+        async fn list_jobs(
+            &self,
+            request: tonic::Request<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        >;
+        /// Changes the due time of jobs. Repeat the call with each next_page_token. Requires feature
+        /// level 16.
+        async fn reschedule(
+            &self,
+            request: tonic::Request<super::RescheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RescheduleResponse>,
+            tonic::Status,
+        >;
+        /// Runs a dead, retrying or delayed job now, only in this group. A dead job starts again at its
+        /// first attempt. Fails with INVALID_ARGUMENT for a job that is running or was settled otherwise,
+        /// so do not retry it after an unknown outcome. Requires feature level 17.
+        async fn retry_job(
+            &self,
+            request: tonic::Request<super::RetryJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetryJobResponse>,
+            tonic::Status,
+        >;
+        /// Lists queue groups with their depth, rates and last error. It confirms no leadership, so the
+        /// counts may be slightly stale. Requires feature level 16.
+        async fn list_queues(
+            &self,
+            request: tonic::Request<super::ListQueuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a queue group. Also deletes the topic that was created for it and its default
+        /// dead-letter topic, unless another group uses them. Only Changes.Change can confirm the deletion
+        /// of schedules. It is not idempotent, so do not retry it after an unknown outcome. Requires
+        /// feature level 16.
+        async fn delete_queue(
+            &self,
+            request: tonic::Request<super::DeleteQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueueResponse>,
+            tonic::Status,
+        >;
+        /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
+        /// next_page_token, and add up the counts. After an error, retry with the same token. This call
+        /// and the following ones require feature level 15.
+        async fn cancel(
+            &self,
+            request: tonic::Request<super::CancelRequest>,
+        ) -> std::result::Result<tonic::Response<super::CancelResponse>, tonic::Status>;
+        /// Creates a schedule, which produces with the caller's permissions. It is not idempotent without
+        /// `replace`, so do not retry it after an unknown outcome.
+        async fn create_schedule(
+            &self,
+            request: tonic::Request<super::CreateScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
+        /// Lists the schedules of the topics that the caller may describe.
+        async fn list_schedules(
+            &self,
+            request: tonic::Request<super::ListSchedulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchedulesResponse>,
+            tonic::Status,
+        >;
+        /// Pauses or resumes a schedule.
+        async fn pause_schedule(
+            &self,
+            request: tonic::Request<super::PauseScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
+        /// Produces a schedule's record now, in addition to its regular times. It is not idempotent, so do
+        /// not retry it after an unknown outcome.
+        async fn run_schedule(
+            &self,
+            request: tonic::Request<super::RunScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunScheduleResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a schedule. Its records remain. It is not idempotent, so do not retry it after an
+        /// unknown outcome.
+        async fn delete_schedule(
+            &self,
+            request: tonic::Request<super::DeleteScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteScheduleResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct QueueServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> QueueServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueueServer<T>
+    where
+        T: Queue,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/flotilla.v1.Queue/Receive" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReceiveSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::StreamingService<super::ReceiveRequest>
+                    for ReceiveSvc<T> {
+                        type Response = super::ReceiveResponse;
+                        type ResponseStream = T::ReceiveStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ReceiveRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::receive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReceiveSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/Pull" => {
+                    #[allow(non_camel_case_types)]
+                    struct PullSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::PullRequest>
+                    for PullSvc<T> {
+                        type Response = super::PullResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PullRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::pull(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PullSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/Settle" => {
+                    #[allow(non_camel_case_types)]
+                    struct SettleSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::SettleRequest>
+                    for SettleSvc<T> {
+                        type Response = super::SettleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SettleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::settle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SettleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/ListDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDeadLettersSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::ListDeadLettersRequest>
+                    for ListDeadLettersSvc<T> {
+                        type Response = super::ListDeadLettersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::list_dead_letters(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDeadLettersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/ReplayDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReplayDeadLettersSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::ServerStreamingService<
+                        super::ReplayDeadLettersRequest,
+                    > for ReplayDeadLettersSvc<T> {
+                        type Response = super::DeadLetterProgress;
+                        type ResponseStream = T::ReplayDeadLettersStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReplayDeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::replay_dead_letters(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReplayDeadLettersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/PurgeDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct PurgeDeadLettersSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::ServerStreamingService<
+                        super::PurgeDeadLettersRequest,
+                    > for PurgeDeadLettersSvc<T> {
+                        type Response = super::DeadLetterProgress;
+                        type ResponseStream = T::PurgeDeadLettersStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PurgeDeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::purge_dead_letters(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PurgeDeadLettersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/Stats" => {
+                    #[allow(non_camel_case_types)]
+                    struct StatsSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::StatsRequest>
+                    for StatsSvc<T> {
+                        type Response = super::StatsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StatsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::stats(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StatsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/GetJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetJobSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::GetJobRequest>
+                    for GetJobSvc<T> {
+                        type Response = super::Job;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::get_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetJobSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/ListJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListJobsSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::ListJobsRequest>
+                    for ListJobsSvc<T> {
+                        type Response = super::ListJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::list_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListJobsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/Reschedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct RescheduleSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::RescheduleRequest>
+                    for RescheduleSvc<T> {
+                        type Response = super::RescheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RescheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::reschedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RescheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/RetryJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct RetryJobSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::RetryJobRequest>
+                    for RetryJobSvc<T> {
+                        type Response = super::RetryJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RetryJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::retry_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RetryJobSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/ListQueues" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQueuesSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::ListQueuesRequest>
+                    for ListQueuesSvc<T> {
+                        type Response = super::ListQueuesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQueuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::list_queues(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQueuesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/DeleteQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteQueueSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::DeleteQueueRequest>
+                    for DeleteQueueSvc<T> {
+                        type Response = super::DeleteQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::delete_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/Cancel" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::CancelRequest>
+                    for CancelSvc<T> {
+                        type Response = super::CancelResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::cancel(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/CreateSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateScheduleSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::CreateScheduleRequest>
+                    for CreateScheduleSvc<T> {
+                        type Response = super::Schedule;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::create_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/ListSchedules" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSchedulesSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::ListSchedulesRequest>
+                    for ListSchedulesSvc<T> {
+                        type Response = super::ListSchedulesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSchedulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::list_schedules(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSchedulesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/PauseSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct PauseScheduleSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::PauseScheduleRequest>
+                    for PauseScheduleSvc<T> {
+                        type Response = super::Schedule;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PauseScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::pause_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PauseScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/RunSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct RunScheduleSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::RunScheduleRequest>
+                    for RunScheduleSvc<T> {
+                        type Response = super::RunScheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RunScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::run_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RunScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/DeleteSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteScheduleSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::DeleteScheduleRequest>
+                    for DeleteScheduleSvc<T> {
+                        type Response = super::DeleteScheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::delete_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for QueueServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "flotilla.v1.Queue";
+    impl<T> tonic::server::NamedService for QueueServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeartbeatRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// GROUP_TYPE_QUEUE is reserved and fails with INVALID_ARGUMENT. Queue workers lease records and
+    /// have no assignment to maintain. They call Queue.Receive or Queue.Pull instead.
+    #[prost(enumeration = "GroupType", tag = "2")]
+    pub group_type: i32,
+    /// A UUID that the client generates once.
+    #[prost(string, tag = "3")]
+    pub member_id: ::prost::alloc::string::String,
+    /// The current member epoch, or 0 to join the group.
+    #[prost(int64, tag = "4")]
+    pub member_epoch: i64,
+    /// Enables static membership.
+    #[prost(string, optional, tag = "5")]
+    pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// Set when joining and whenever the subscription changes.
+    #[prost(message, optional, tag = "6")]
+    pub subscription: ::core::option::Option<heartbeat_request::Subscription>,
+    /// The partitions that the member owns. Set when joining, when they change, and to acknowledge a
+    /// revocation.
+    #[prost(message, optional, tag = "7")]
+    pub owned: ::core::option::Option<TopicPartitions>,
+    #[prost(enumeration = "heartbeat_request::Leave", optional, tag = "8")]
+    pub leave: ::core::option::Option<i32>,
+    #[prost(int32, tag = "9")]
+    pub max_wait_ms: i32,
+    /// Sequence number that increases with each heartbeat of a member. A heartbeat that arrives after
+    /// a later one receives no updates, because the client is no longer waiting for its response. Such a
+    /// join fails with a retriable error until the member is silent. 0 disables these checks.
+    #[prost(int64, tag = "10")]
+    pub heartbeat_number: i64,
+    /// Set in every heartbeat of a member that skips existing records. The coordinator then stores
+    /// start offsets and returns them as committed_offset: the end offset for a topic that the group
+    /// starts to consume, and the first offset for a partition or topic that was created after the
+    /// group. Older nodes ignore this field.
+    #[prost(bool, tag = "11")]
+    pub start_at_end: bool,
+    /// Set in every heartbeat of a client that applies Assignment.filter. A group with a filter rejects
+    /// other clients with UNSUPPORTED_VERSION.
+    #[prost(bool, tag = "12")]
+    pub supports_filter: bool,
+    /// The filter that a joining member requires. Requires supports_filter. It becomes the filter of a
+    /// group that has no members, offsets or filter. Otherwise, the join fails with INVALID_ARGUMENT
+    /// unless the group has the same filter. If unset, the member accepts the group's filter. Older
+    /// nodes ignore this field, so verify that the assignment has a filter.
+    #[prost(message, optional, tag = "13")]
+    pub filter: ::core::option::Option<Filter>,
+    /// If true, `filter` is used only if the group does not exist. A member that rejoins sets this and
+    /// sends the filter of its last assignment.
+    #[prost(bool, tag = "14")]
+    pub restore_filter: bool,
+}
+/// Nested message and enum types in `HeartbeatRequest`.
+pub mod heartbeat_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Subscription {
+        #[prost(string, repeated, tag = "1")]
+        pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        #[prost(string, tag = "2")]
+        pub topic_regex: ::prost::alloc::string::String,
+        /// The assignment strategy: "uniform" (sticky) or "range".
+        #[prost(string, tag = "3")]
+        pub assignor: ::prost::alloc::string::String,
+        #[prost(string, tag = "4")]
+        pub rack_id: ::prost::alloc::string::String,
+        /// The requested rebalance timeout. Defaults to 30 seconds.
+        #[prost(message, optional, tag = "5")]
+        pub rebalance_timeout: ::core::option::Option<::prost_types::Duration>,
+        #[prost(string, tag = "6")]
+        pub client_id: ::prost::alloc::string::String,
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Leave {
+        Unspecified = 0,
+        Forever = 1,
+        /// For a static member that will rejoin. It keeps its partitions until its session expires.
+        Temporarily = 2,
+    }
+    impl Leave {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "LEAVE_UNSPECIFIED",
+                Self::Forever => "LEAVE_FOREVER",
+                Self::Temporarily => "LEAVE_TEMPORARILY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "LEAVE_UNSPECIFIED" => Some(Self::Unspecified),
+                "LEAVE_FOREVER" => Some(Self::Forever),
+                "LEAVE_TEMPORARILY" => Some(Self::Temporarily),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeartbeatResponse {
+    #[prost(int64, tag = "1")]
+    pub member_epoch: i64,
+    #[prost(message, optional, tag = "2")]
+    pub heartbeat_interval: ::core::option::Option<::prost_types::Duration>,
+    /// Unset if the assignment has not changed.
+    #[prost(message, optional, tag = "3")]
+    pub assignment: ::core::option::Option<Assignment>,
+    /// The coordinator removes a member if no heartbeat arrives for this long.
+    #[prost(message, optional, tag = "4")]
+    pub session_timeout: ::core::option::Option<::prost_types::Duration>,
+    /// How long the member may take to release revoked partitions: the requested timeout, capped at
+    /// the cluster's maximum. Older nodes leave it unset and allow 30 seconds.
+    #[prost(message, optional, tag = "5")]
+    pub rebalance_timeout: ::core::option::Option<::prost_types::Duration>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Assignment {
+    #[prost(int64, tag = "1")]
+    pub group_epoch: i64,
+    #[prost(message, repeated, tag = "2")]
+    pub entries: ::prost::alloc::vec::Vec<assignment::Entry>,
+    /// The group's filter, if any, as an expression. Send it with every fetch. When it changes, discard
+    /// prefetched records and continue from the current positions.
+    #[prost(message, optional, tag = "3")]
+    pub filter: ::core::option::Option<Filter>,
+}
+/// Nested message and enum types in `Assignment`.
+pub mod assignment {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Entry {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(int32, tag = "2")]
+        pub partition: i32,
+        /// An offset commit is valid if its epoch is between assignment_epoch and the current member
+        /// epoch, inclusive.
+        #[prost(int64, tag = "3")]
+        pub assignment_epoch: i64,
+        /// The partition leader. Saves a metadata request.
+        #[prost(message, optional, tag = "4")]
+        pub leader: ::core::option::Option<super::Leader>,
+        /// The committed offset, if any. Saves a FetchOffsets request.
+        #[prost(int64, optional, tag = "5")]
+        pub committed_offset: ::core::option::Option<i64>,
+        /// Send this ID with offset commits for the partition.
+        #[prost(string, tag = "6")]
+        pub topic_id: ::prost::alloc::string::String,
+        /// The leader epoch that was committed with the offset, if any. Send it as last_fetched_epoch in
+        /// the first fetch.
+        #[prost(int64, optional, tag = "7")]
+        pub committed_leader_epoch: ::core::option::Option<i64>,
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitOffsetsRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub member_epoch: i64,
+    #[prost(message, repeated, tag = "4")]
+    pub offsets: ::prost::alloc::vec::Vec<OffsetCommit>,
+    /// Sequence number that increases with each commit of a member. A delayed commit does not
+    /// overwrite an offset that a later commit of the same member has stored. 0 disables this check.
+    #[prost(int64, tag = "5")]
+    pub commit_number: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OffsetCommit {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The offset of the next record to consume.
+    #[prost(int64, tag = "3")]
+    pub committed_offset: i64,
+    #[prost(int64, optional, tag = "4")]
+    pub committed_leader_epoch: ::core::option::Option<i64>,
+    #[prost(string, tag = "5")]
+    pub metadata: ::prost::alloc::string::String,
+    /// Binds the offset to this topic ID, so that it does not apply to a recreated topic.
+    #[prost(string, optional, tag = "6")]
+    pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitOffsetsResponse {
+    /// The partitions that failed. Empty if all offsets were committed.
+    #[prost(message, repeated, tag = "1")]
+    pub errors: ::prost::alloc::vec::Vec<PartitionError>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchOffsetsRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The partitions to return. If empty, all partitions are returned.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
+    /// If true, a partition whose offset is pending in an open transaction fails with UNSTABLE_OFFSET_COMMIT.
+    #[prost(bool, tag = "3")]
+    pub require_stable: bool,
+    #[prost(int64, optional, tag = "4")]
+    pub member_epoch: ::core::option::Option<i64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchOffsetsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub offsets: ::prost::alloc::vec::Vec<OffsetCommit>,
+    #[prost(message, repeated, tag = "2")]
+    pub errors: ::prost::alloc::vec::Vec<PartitionError>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Group {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "GroupType", tag = "2")]
+    pub group_type: i32,
+    #[prost(enumeration = "group::State", tag = "3")]
+    pub state: i32,
+    #[prost(int64, tag = "4")]
+    pub group_epoch: i64,
+    #[prost(int64, tag = "5")]
+    pub assignment_epoch: i64,
+    #[prost(string, tag = "6")]
+    pub assignor: ::prost::alloc::string::String,
+    #[prost(int32, tag = "7")]
+    pub coordinator_node_id: i32,
+    #[prost(message, repeated, tag = "8")]
+    pub members: ::prost::alloc::vec::Vec<group::Member>,
+    #[prost(message, repeated, tag = "9")]
+    pub positions: ::prost::alloc::vec::Vec<group::Position>,
+    /// Set only for queue groups.
+    #[prost(message, optional, tag = "10")]
+    pub queue_policy: ::core::option::Option<QueuePolicy>,
+    #[prost(message, optional, tag = "11")]
+    pub paused_until: ::core::option::Option<::prost_types::Timestamp>,
+    /// The number of members. Also set by ListGroups.
+    #[prost(int32, tag = "12")]
+    pub member_count: i32,
+    /// The total lag of all positions. ListGroups sets it only if the filter refers to lag. Unset if
+    /// the lag of any position is unknown.
+    #[prost(int64, optional, tag = "13")]
+    pub lag: ::core::option::Option<i64>,
+    /// The topic patterns that members subscribe to. The coordinator resolves them.
+    #[prost(string, tag = "14")]
+    pub topic_regex: ::prost::alloc::string::String,
+    /// The topics that at least one member subscribes to.
+    #[prost(string, repeated, tag = "15")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Conflicting settings of a queue group. ListGroups omits differences between partitions, and on
+    /// older nodes it sets neither this field nor `queue_policy`.
+    #[prost(message, repeated, tag = "16")]
+    pub warnings: ::prost::alloc::vec::Vec<group::Warning>,
+    /// The group receives only the records that match. Responses contain it as an expression. With a
+    /// filter, lag is an upper bound. Not set by ListGroups.
+    #[prost(message, optional, tag = "17")]
+    pub filter: ::core::option::Option<Filter>,
+    /// Limits the deliveries of a queue group, across all its workers and partitions. Not set by
+    /// ListGroups.
+    #[prost(message, optional, tag = "18")]
+    pub max_rate: ::core::option::Option<Rate>,
+    /// The share of a queue group's records that its canary workers receive, from 0 to 100 in steps
+    /// of 0.01. Not set by ListGroups.
+    #[prost(double, optional, tag = "19")]
+    pub canary_percent: ::core::option::Option<f64>,
+    /// The header that holds a record's priority in a queue group, such as `header:priority`. Its
+    /// value is an integer: 9 or more is delivered first, and 0 or less last. Any other record has
+    /// priority 4. This field and the next two are not set by ListGroups.
+    #[prost(string, tag = "20")]
+    pub priority_by: ::prost::alloc::string::String,
+    /// `key` or `header:NAME`, which identifies a record's tenant. Within a priority, the tenant with
+    /// the fewest leased records is served first.
+    #[prost(string, tag = "21")]
+    pub fair_by: ::prost::alloc::string::String,
+    /// The limit on one tenant's leased records per partition, or 0 for none. Requires fair_by.
+    #[prost(int32, tag = "22")]
+    pub max_in_flight_per_tenant: i32,
+    /// Queue groups only: every setting that is set, by name, as text. Besides those above (filter,
+    /// max_rate, canary, priority_by, fair_by and max_in_flight_per_tenant), there are hold_retention,
+    /// dead_letters and close_uses_attempt from feature level 16.
+    #[prost(map = "string, string", tag = "23")]
+    pub queue_settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Nested message and enum types in `Group`.
+pub mod group {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Warning {
+        /// The topic whose settings are involved.
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        /// A human-readable description.
+        #[prost(string, tag = "2")]
+        pub message: ::prost::alloc::string::String,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Member {
+        #[prost(string, tag = "1")]
+        pub member_id: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub instance_id: ::prost::alloc::string::String,
+        #[prost(string, tag = "3")]
+        pub client_id: ::prost::alloc::string::String,
+        #[prost(string, tag = "4")]
+        pub peer_address: ::prost::alloc::string::String,
+        #[prost(int64, tag = "5")]
+        pub member_epoch: i64,
+        #[prost(enumeration = "member::State", tag = "6")]
+        pub state: i32,
+        #[prost(message, repeated, tag = "7")]
+        pub assigned: ::prost::alloc::vec::Vec<super::TopicPartition>,
+        #[prost(message, repeated, tag = "8")]
+        pub target: ::prost::alloc::vec::Vec<super::TopicPartition>,
+        #[prost(message, optional, tag = "9")]
+        pub last_heartbeat: ::core::option::Option<::prost_types::Timestamp>,
+        #[prost(string, tag = "10")]
+        pub rack_id: ::prost::alloc::string::String,
+        /// The subscribed topics, with patterns resolved.
+        #[prost(string, repeated, tag = "11")]
+        pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        #[prost(string, tag = "12")]
+        pub topic_regex: ::prost::alloc::string::String,
+    }
+    /// Nested message and enum types in `Member`.
+    pub mod member {
+        #[derive(
+            Clone,
+            Copy,
+            Debug,
+            PartialEq,
+            Eq,
+            Hash,
+            PartialOrd,
+            Ord,
+            ::prost::Enumeration
+        )]
+        #[repr(i32)]
+        pub enum State {
+            Unspecified = 0,
+            Stable = 1,
+            UnrevokedPartitions = 2,
+            UnreleasedPartitions = 3,
+        }
+        impl State {
+            /// String value of the enum field names used in the ProtoBuf definition.
+            ///
+            /// The values are not transformed in any way and thus are considered stable
+            /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+            pub fn as_str_name(&self) -> &'static str {
+                match self {
+                    Self::Unspecified => "STATE_UNSPECIFIED",
+                    Self::Stable => "STATE_STABLE",
+                    Self::UnrevokedPartitions => "STATE_UNREVOKED_PARTITIONS",
+                    Self::UnreleasedPartitions => "STATE_UNRELEASED_PARTITIONS",
+                }
+            }
+            /// Creates an enum from field names used in the ProtoBuf definition.
+            pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+                match value {
+                    "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                    "STATE_STABLE" => Some(Self::Stable),
+                    "STATE_UNREVOKED_PARTITIONS" => Some(Self::UnrevokedPartitions),
+                    "STATE_UNRELEASED_PARTITIONS" => Some(Self::UnreleasedPartitions),
+                    _ => None,
+                }
+            }
+        }
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Position {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(int32, tag = "2")]
+        pub partition: i32,
+        /// The committed offset, or -1 if there is none. For a queue group, the first unsettled offset.
+        #[prost(int64, tag = "3")]
+        pub committed_offset: i64,
+        /// The high watermark, or the last stable offset for read committed. -1 if the partition leader
+        /// is unavailable.
+        #[prost(int64, tag = "4")]
+        pub end_offset: i64,
+        /// The lag in records, or -1 if the partition leader is unavailable.
+        #[prost(int64, tag = "5")]
+        pub lag: i64,
+        /// The time since the first unconsumed record was appended.
+        #[prost(message, optional, tag = "6")]
+        pub time_lag: ::core::option::Option<::prost_types::Duration>,
+        #[prost(string, tag = "7")]
+        pub member_id: ::prost::alloc::string::String,
+        /// All records below this offset are settled.
+        #[prost(int64, tag = "8")]
+        pub start_offset: i64,
+        #[prost(int64, tag = "9")]
+        pub acquired: i64,
+        #[prost(int64, tag = "10")]
+        pub delayed: i64,
+        #[prost(int64, tag = "11")]
+        pub blocked_keys: i64,
+        #[prost(int64, tag = "12")]
+        pub dead_lettered: i64,
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        Empty = 1,
+        Assigning = 2,
+        Reconciling = 3,
+        Stable = 4,
+        Dead = 5,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Empty => "STATE_EMPTY",
+                Self::Assigning => "STATE_ASSIGNING",
+                Self::Reconciling => "STATE_RECONCILING",
+                Self::Stable => "STATE_STABLE",
+                Self::Dead => "STATE_DEAD",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATE_EMPTY" => Some(Self::Empty),
+                "STATE_ASSIGNING" => Some(Self::Assigning),
+                "STATE_RECONCILING" => Some(Self::Reconciling),
+                "STATE_STABLE" => Some(Self::Stable),
+                "STATE_DEAD" => Some(Self::Dead),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListGroupsRequest {
+    #[prost(int32, tag = "1")]
+    pub page_size: i32,
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Optional filter, such as `state=STABLE lag>1000 topic=orders`. Lag also supports `>=`, `<`,
+    /// `<=` and `=`.
+    #[prost(string, tag = "3")]
+    pub filter: ::prost::alloc::string::String,
+    /// The group types to list. If empty, only consumer groups are listed, for compatibility with
+    /// older clients.
+    #[prost(enumeration = "GroupType", repeated, tag = "4")]
+    pub group_types: ::prost::alloc::vec::Vec<i32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListGroupsResponse {
+    /// The groups, without members and positions.
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<Group>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// Queue groups may be missing from this page, because a partition has no leader that responds.
+    #[prost(bool, tag = "3")]
+    pub partial: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateGroupRequest {
+    #[prost(message, optional, tag = "1")]
+    pub group: ::core::option::Option<Group>,
+    /// The field to update: queue_policy, paused_until or filter. An unset filter is removed. Setting a
+    /// filter with GROUP_TYPE_CONSUMER creates the group if it does not exist.
+    ///
+    /// For a queue group, any combination of queue_policy, filter, max_rate and canary_percent (from
+    /// feature level 7), and priority_by, fair_by and max_in_flight_per_tenant (from level 15). The
+    /// path queue_settings.NAME selects an entry of that map. A setting that is unset is removed.
+    #[prost(message, optional, tag = "2")]
+    pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// If true, delete the group even if it has members.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGroupResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteOffsetsRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partitions whose offsets to delete. If empty, all partitions of the topic are included.
+    #[prost(int32, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<i32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteOffsetsResponse {
+    /// The number of offsets that were deleted.
+    #[prost(int32, tag = "1")]
+    pub deleted: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SeekGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The partitions to reset. If empty, all partitions of the group are reset.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
+    /// If true, return the planned changes without applying them.
+    #[prost(bool, tag = "9")]
+    pub validate_only: bool,
+    #[prost(oneof = "seek_group_request::To", tags = "3, 4, 5, 6, 7, 8")]
+    pub to: ::core::option::Option<seek_group_request::To>,
+}
+/// Nested message and enum types in `SeekGroupRequest`.
+pub mod seek_group_request {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct OffsetList {
+        #[prost(message, repeated, tag = "1")]
+        pub offsets: ::prost::alloc::vec::Vec<super::OffsetCommit>,
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum To {
+        #[prost(bool, tag = "3")]
+        Earliest(bool),
+        #[prost(bool, tag = "4")]
+        Latest(bool),
+        #[prost(message, tag = "5")]
+        Time(::prost_types::Timestamp),
+        #[prost(int64, tag = "6")]
+        ShiftBy(i64),
+        #[prost(string, tag = "7")]
+        LikeGroup(::prost::alloc::string::String),
+        #[prost(message, tag = "8")]
+        Offsets(OffsetList),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SeekGroupResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<seek_group_response::Move>,
+    /// The partitions that were not reset.
+    #[prost(message, repeated, tag = "2")]
+    pub errors: ::prost::alloc::vec::Vec<PartitionError>,
+}
+/// Nested message and enum types in `SeekGroupResponse`.
+pub mod seek_group_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Move {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(int32, tag = "2")]
+        pub partition: i32,
+        /// The previous committed offset, or -1 if there was none.
+        #[prost(int64, tag = "3")]
+        pub from_offset: i64,
+        #[prost(int64, tag = "4")]
+        pub to_offset: i64,
+        /// The requested offset, if it was out of range. In that case to_offset is the nearest valid
+        /// offset.
+        #[prost(int64, optional, tag = "5")]
+        pub clamped_from: ::core::option::Option<i64>,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExplainGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExplainGroupResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub findings: ::prost::alloc::vec::Vec<explain_group_response::Finding>,
+}
+/// Nested message and enum types in `ExplainGroupResponse`.
+pub mod explain_group_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Finding {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(int32, tag = "2")]
+        pub partition: i32,
+        /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
+        /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED, CANARY,
+        /// UNACKNOWLEDGED, MAX_BACKLOG, ARCHIVING, RESTORING, TENANT_LIMIT, TENANT_FAILING, ISOLATED,
+        /// LOG_ORDER, SCHEDULE_FAILING or FAILING.
+        #[prost(string, tag = "3")]
+        pub cause: ::prost::alloc::string::String,
+        /// A human-readable description that identifies the member, key hash, transactional ID or
+        /// offset.
+        #[prost(string, tag = "4")]
+        pub detail: ::prost::alloc::string::String,
+        #[prost(message, optional, tag = "5")]
+        pub since: ::core::option::Option<::prost_types::Timestamp>,
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum GroupType {
+    Unspecified = 0,
+    /// Each partition is assigned to one member, and progress is tracked by committed offsets.
+    Consumer = 1,
+    /// Workers share partitions and lease individual records.
+    Queue = 2,
+}
+impl GroupType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "GROUP_TYPE_UNSPECIFIED",
+            Self::Consumer => "GROUP_TYPE_CONSUMER",
+            Self::Queue => "GROUP_TYPE_QUEUE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "GROUP_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "GROUP_TYPE_CONSUMER" => Some(Self::Consumer),
+            "GROUP_TYPE_QUEUE" => Some(Self::Queue),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod groups_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct GroupsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl GroupsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> GroupsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> GroupsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            GroupsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Joins a group (member_epoch 0), renews the session, acknowledges an assignment or leaves the
+        /// group. The server holds the call for up to max_wait_ms and responds immediately when the
+        /// assignment changes.
+        pub async fn heartbeat(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HeartbeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Groups/Heartbeat",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Groups", "Heartbeat"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Commits offsets for a group.
+        pub async fn commit_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CommitOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Groups/CommitOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Groups", "CommitOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a group's committed offsets.
+        pub async fn fetch_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Groups/FetchOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Groups", "FetchOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists groups.
+        pub async fn list_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Groups/ListGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Groups", "ListGroups"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a group with its members and positions.
+        pub async fn get_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Groups/GetGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Groups", "GetGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Pauses or resumes a group, sets its filter, or sets the policy of a queue group. Pausing a queue
+        /// group requires feature level 5, and filters require feature level 6.
+        ///
+        /// The whole policy is replaced. The call is refused if that ends a protection, such as an order by
+        /// key, or if a setting removes jobs. Changes.Change updates single fields, and can confirm.
+        pub async fn update_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Groups/UpdateGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Groups", "UpdateGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a group and its offsets.
+        pub async fn delete_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Groups/DeleteGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Groups", "DeleteGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a group's committed offsets for a topic. No member may be subscribed to the topic.
+        pub async fn delete_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Groups/DeleteOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Groups", "DeleteOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Resets a group's committed offsets. The group may be active: the group epoch is incremented and
+        /// the members reload their positions.
+        ///
+        /// For a queue group, settles all records below the target. Unless the target is `latest` or a
+        /// non-negative `shift_by`, settled records from the target on are delivered again. Requires
+        /// feature level 5.
+        pub async fn seek_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SeekGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SeekGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Groups/SeekGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Groups", "SeekGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the reasons why a group is not making progress.
+        pub async fn explain_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExplainGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Groups/ExplainGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Groups", "ExplainGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod groups_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
+    #[async_trait]
+    pub trait Groups: std::marker::Send + std::marker::Sync + 'static {
+        /// Joins a group (member_epoch 0), renews the session, acknowledges an assignment or leaves the
+        /// group. The server holds the call for up to max_wait_ms and responds immediately when the
+        /// assignment changes.
+        async fn heartbeat(
+            &self,
+            request: tonic::Request<super::HeartbeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatResponse>,
+            tonic::Status,
+        >;
+        /// Commits offsets for a group.
+        async fn commit_offsets(
+            &self,
+            request: tonic::Request<super::CommitOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CommitOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Returns a group's committed offsets.
+        async fn fetch_offsets(
+            &self,
+            request: tonic::Request<super::FetchOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Lists groups.
+        async fn list_groups(
+            &self,
+            request: tonic::Request<super::ListGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        >;
+        /// Returns a group with its members and positions.
+        async fn get_group(
+            &self,
+            request: tonic::Request<super::GetGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status>;
+        /// Pauses or resumes a group, sets its filter, or sets the policy of a queue group. Pausing a queue
+        /// group requires feature level 5, and filters require feature level 6.
+        ///
+        /// The whole policy is replaced. The call is refused if that ends a protection, such as an order by
+        /// key, or if a setting removes jobs. Changes.Change updates single fields, and can confirm.
+        async fn update_group(
+            &self,
+            request: tonic::Request<super::UpdateGroupRequest>,
+        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status>;
+        /// Deletes a group and its offsets.
+        async fn delete_group(
+            &self,
+            request: tonic::Request<super::DeleteGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a group's committed offsets for a topic. No member may be subscribed to the topic.
+        async fn delete_offsets(
+            &self,
+            request: tonic::Request<super::DeleteOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Resets a group's committed offsets. The group may be active: the group epoch is incremented and
+        /// the members reload their positions.
+        ///
+        /// For a queue group, settles all records below the target. Unless the target is `latest` or a
+        /// non-negative `shift_by`, settled records from the target on are delivered again. Requires
+        /// feature level 5.
+        async fn seek_group(
+            &self,
+            request: tonic::Request<super::SeekGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SeekGroupResponse>,
+            tonic::Status,
+        >;
+        /// Returns the reasons why a group is not making progress.
+        async fn explain_group(
+            &self,
+            request: tonic::Request<super::ExplainGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainGroupResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct GroupsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> GroupsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for GroupsServer<T>
+    where
+        T: Groups,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/flotilla.v1.Groups/Heartbeat" => {
+                    #[allow(non_camel_case_types)]
+                    struct HeartbeatSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::HeartbeatRequest>
+                    for HeartbeatSvc<T> {
+                        type Response = super::HeartbeatResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HeartbeatRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::heartbeat(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HeartbeatSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Groups/CommitOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct CommitOffsetsSvc<T: Groups>(pub Arc<T>);
+                    impl<
+                        T: Groups,
+                    > tonic::server::UnaryService<super::CommitOffsetsRequest>
+                    for CommitOffsetsSvc<T> {
+                        type Response = super::CommitOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CommitOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::commit_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CommitOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Groups/FetchOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchOffsetsSvc<T: Groups>(pub Arc<T>);
+                    impl<
+                        T: Groups,
+                    > tonic::server::UnaryService<super::FetchOffsetsRequest>
+                    for FetchOffsetsSvc<T> {
+                        type Response = super::FetchOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::fetch_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Groups/ListGroups" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListGroupsSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::ListGroupsRequest>
+                    for ListGroupsSvc<T> {
+                        type Response = super::ListGroupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListGroupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::list_groups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListGroupsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Groups/GetGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetGroupSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::GetGroupRequest>
+                    for GetGroupSvc<T> {
+                        type Response = super::Group;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::get_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetGroupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Groups/UpdateGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateGroupSvc<T: Groups>(pub Arc<T>);
+                    impl<
+                        T: Groups,
+                    > tonic::server::UnaryService<super::UpdateGroupRequest>
+                    for UpdateGroupSvc<T> {
+                        type Response = super::Group;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::update_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateGroupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Groups/DeleteGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteGroupSvc<T: Groups>(pub Arc<T>);
+                    impl<
+                        T: Groups,
+                    > tonic::server::UnaryService<super::DeleteGroupRequest>
+                    for DeleteGroupSvc<T> {
+                        type Response = super::DeleteGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::delete_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteGroupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Groups/DeleteOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteOffsetsSvc<T: Groups>(pub Arc<T>);
+                    impl<
+                        T: Groups,
+                    > tonic::server::UnaryService<super::DeleteOffsetsRequest>
+                    for DeleteOffsetsSvc<T> {
+                        type Response = super::DeleteOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::delete_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Groups/SeekGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct SeekGroupSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::SeekGroupRequest>
+                    for SeekGroupSvc<T> {
+                        type Response = super::SeekGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SeekGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::seek_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SeekGroupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Groups/ExplainGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExplainGroupSvc<T: Groups>(pub Arc<T>);
+                    impl<
+                        T: Groups,
+                    > tonic::server::UnaryService<super::ExplainGroupRequest>
+                    for ExplainGroupSvc<T> {
+                        type Response = super::ExplainGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExplainGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::explain_group(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExplainGroupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for GroupsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "flotilla.v1.Groups";
+    impl<T> tonic::server::NamedService for GroupsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeRequest {
+    /// The `validate_only` of a nested request is equivalent to that of this one.
+    #[prost(
+        oneof = "change_request::Change",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+    )]
+    pub change: ::core::option::Option<change_request::Change>,
+    /// At most one of these may be set. Without any, the change is refused if an effect needs a
+    /// confirmation.
+    #[prost(oneof = "change_request::Confirm", tags = "20, 21, 22")]
+    pub confirm: ::core::option::Option<change_request::Confirm>,
+}
+/// Nested message and enum types in `ChangeRequest`.
+pub mod change_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct EffectIds {
+        /// Values of Effect.id, from a dry run.
+        #[prost(string, repeated, tag = "1")]
+        pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+    /// Fails with ALREADY_EXISTS if the group has been declared. A group that a worker has created
+    /// gets the given fields.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct CreateQueue {
+        /// Without topics, the queue reads the topic of its name, which is created unless it exists.
+        #[prost(message, optional, tag = "1")]
+        pub queue: ::core::option::Option<super::QueueChange>,
+        /// The counts, configuration and labels of that topic, if it is created. Its name is ignored.
+        #[prost(message, optional, tag = "2")]
+        pub topic: ::core::option::Option<super::Topic>,
+    }
+    /// Creates a schedule, or changes the one with this name.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct PutSchedule {
+        #[prost(message, optional, tag = "1")]
+        pub schedule: ::core::option::Option<super::Schedule>,
+        /// The fields that keep their stored values: topic, partition, recurrence (`cron` or `every`),
+        /// zone, key, value, headers and expire_after. If the schedule does not exist, they are taken
+        /// from `schedule` too.
+        #[prost(string, repeated, tag = "2")]
+        pub kept_fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+    /// A quota without limits is removed.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct ChangeQuota {
+        #[prost(message, optional, tag = "1")]
+        pub entry: ::core::option::Option<super::QuotaEntry>,
+        /// The limits that keep their stored values, by their names in QuotaEntry.
+        #[prost(string, repeated, tag = "2")]
+        pub kept_fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+    /// The `validate_only` of a nested request is equivalent to that of this one.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "1")]
+        UpdateTopic(super::UpdateTopicRequest),
+        #[prost(message, tag = "2")]
+        DeleteTopic(super::DeleteTopicRequest),
+        #[prost(message, tag = "3")]
+        TrimTopic(super::TrimTopicRequest),
+        #[prost(message, tag = "4")]
+        CreateQueue(CreateQueue),
+        #[prost(message, tag = "5")]
+        UpdateQueue(super::QueueChange),
+        #[prost(message, tag = "6")]
+        DeleteQueue(super::DeleteQueueRequest),
+        #[prost(message, tag = "7")]
+        DeleteGroup(super::DeleteGroupRequest),
+        #[prost(message, tag = "8")]
+        DeleteOffsets(super::DeleteOffsetsRequest),
+        #[prost(message, tag = "9")]
+        SeekGroup(super::SeekGroupRequest),
+        /// The name of a queue group, whose unsettled jobs are removed.
+        #[prost(string, tag = "10")]
+        PurgeQueue(::prost::alloc::string::String),
+        #[prost(message, tag = "11")]
+        PutSchedule(PutSchedule),
+        #[prost(message, tag = "12")]
+        DeleteSchedule(super::DeleteScheduleRequest),
+        #[prost(message, tag = "13")]
+        ChangeAcls(super::ChangeAclsRequest),
+        #[prost(message, tag = "14")]
+        ChangeQuota(ChangeQuota),
+    }
+    /// At most one of these may be set. Without any, the change is refused if an effect needs a
+    /// confirmation.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Confirm {
+        /// Nothing is changed, and the response describes what would be.
+        #[prost(bool, tag = "20")]
+        ValidateOnly(bool),
+        /// The change is refused unless each of its effects is listed.
+        #[prost(message, tag = "21")]
+        ConfirmEffects(EffectIds),
+        /// Any effect is accepted.
+        #[prost(bool, tag = "22")]
+        ConfirmAll(bool),
+    }
+}
+/// The fields of a queue group to change. All others keep their values.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueChange {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The topics to add.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "3")]
+    pub policy: ::core::option::Option<QueuePolicy>,
+    /// The fields of `policy` to apply: lease_duration, max_deliveries, max_in_flight, order,
+    /// backoff.initial, backoff.max, backoff.multiplier, backoff.jitter, dead_letter_topic and
+    /// dead_letter_copy_value. One that is listed but not set gets its default, except that a jitter
+    /// of 0 is none if `backoff` is set.
+    #[prost(string, repeated, tag = "4")]
+    pub policy_fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Values of Group.queue_settings. An empty one restores the default.
+    #[prost(map = "string, string", tag = "5")]
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeResponse {
+    /// What the change has done, or would do.
+    #[prost(message, repeated, tag = "1")]
+    pub effects: ::prost::alloc::vec::Vec<Effect>,
+    /// Unset for a change without a result.
+    #[prost(oneof = "change_response::Result", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
+    pub result: ::core::option::Option<change_response::Result>,
+}
+/// Nested message and enum types in `ChangeResponse`.
+pub mod change_response {
+    /// Unset for a change without a result.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Result {
+        /// Of update_topic.
+        #[prost(message, tag = "2")]
+        Topic(super::Topic),
+        #[prost(message, tag = "3")]
+        Trimmed(super::TrimTopicResponse),
+        /// Of create_queue and update_queue. It has no positions in a dry run.
+        #[prost(message, tag = "4")]
+        Queue(super::Group),
+        #[prost(message, tag = "5")]
+        DeletedQueue(super::DeleteQueueResponse),
+        #[prost(message, tag = "6")]
+        DeletedOffsets(super::DeleteOffsetsResponse),
+        /// Of seek_group and purge_queue.
+        #[prost(message, tag = "7")]
+        Seeked(super::SeekGroupResponse),
+        /// Of put_schedule.
+        #[prost(message, tag = "8")]
+        Schedule(super::Schedule),
+        #[prost(message, tag = "9")]
+        ChangedAcls(super::ChangeAclsResponse),
+    }
+}
+/// Something that a change deletes, or a protection that it ends.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Effect {
+    /// Confirms this effect. It does not depend on the count, and differs for a recreated topic.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(enumeration = "effect::Kind", tag = "2")]
+    pub kind: i32,
+    /// The affected object. Empty if the caller may not see it.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The topic in which it is affected, if any.
+    #[prost(string, tag = "4")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int64, tag = "5")]
+    pub count: i64,
+    #[prost(enumeration = "effect::Precision", tag = "6")]
+    pub precision: i32,
+    /// Whether it goes beyond what the change names.
+    #[prost(bool, tag = "7")]
+    pub needs_confirmation: bool,
+    /// A lowercase phrase that completes "this will".
+    #[prost(string, tag = "8")]
+    pub message: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Effect`.
+pub mod effect {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Unspecified = 0,
+        /// The named topic is deleted. The count is its records.
+        Topic = 1,
+        /// Records of the named topic are deleted.
+        Records = 2,
+        /// The named queue group is deleted with its policy or, if `topic` is set, stops reading that
+        /// topic.
+        Queue = 3,
+        /// Unsettled jobs of the named queue group are removed.
+        Jobs = 4,
+        /// Dead letters in the named topic are deleted.
+        DeadLetters = 5,
+        /// Committed offsets of the named consumer group are deleted. The count is their partitions.
+        Offsets = 6,
+        /// The named schedule is deleted.
+        Schedule = 7,
+        /// A protection of the named object ends or becomes weaker, such as an order by key or a deny.
+        Protection = 8,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "KIND_UNSPECIFIED",
+                Self::Topic => "KIND_TOPIC",
+                Self::Records => "KIND_RECORDS",
+                Self::Queue => "KIND_QUEUE",
+                Self::Jobs => "KIND_JOBS",
+                Self::DeadLetters => "KIND_DEAD_LETTERS",
+                Self::Offsets => "KIND_OFFSETS",
+                Self::Schedule => "KIND_SCHEDULE",
+                Self::Protection => "KIND_PROTECTION",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_UNSPECIFIED" => Some(Self::Unspecified),
+                "KIND_TOPIC" => Some(Self::Topic),
+                "KIND_RECORDS" => Some(Self::Records),
+                "KIND_QUEUE" => Some(Self::Queue),
+                "KIND_JOBS" => Some(Self::Jobs),
+                "KIND_DEAD_LETTERS" => Some(Self::DeadLetters),
+                "KIND_OFFSETS" => Some(Self::Offsets),
+                "KIND_SCHEDULE" => Some(Self::Schedule),
+                "KIND_PROTECTION" => Some(Self::Protection),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Precision {
+        /// The kind has no count.
+        Unspecified = 0,
+        Exact = 1,
+        /// The count is an upper bound, because the exact one would require a scan.
+        UpTo = 2,
+        /// A leader did not respond, so there may be any number.
+        Unknown = 3,
+    }
+    impl Precision {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "PRECISION_UNSPECIFIED",
+                Self::Exact => "PRECISION_EXACT",
+                Self::UpTo => "PRECISION_UP_TO",
+                Self::Unknown => "PRECISION_UNKNOWN",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PRECISION_UNSPECIFIED" => Some(Self::Unspecified),
+                "PRECISION_EXACT" => Some(Self::Exact),
+                "PRECISION_UP_TO" => Some(Self::UpTo),
+                "PRECISION_UNKNOWN" => Some(Self::Unknown),
+                _ => None,
+            }
+        }
+    }
+}
+/// Generated client implementations.
+pub mod changes_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct ChangesClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ChangesClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ChangesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ChangesClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ChangesClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Makes one change, or returns its effects without making it. Any node accepts this call. It
+        /// changes only the given fields, and checks everything before its first write.
+        ///
+        /// If an effect needs a confirmation and has none, the call fails with INVALID_ARGUMENT, whose
+        /// metadata contains `unconfirmed_effects`. The equivalent calls of the other services fail in
+        /// the same way, and cannot confirm.
+        pub async fn change(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::ChangeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Changes/Change",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Changes", "Change"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod changes_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ChangesServer.
+    #[async_trait]
+    pub trait Changes: std::marker::Send + std::marker::Sync + 'static {
+        /// Makes one change, or returns its effects without making it. Any node accepts this call. It
+        /// changes only the given fields, and checks everything before its first write.
+        ///
+        /// If an effect needs a confirmation and has none, the call fails with INVALID_ARGUMENT, whose
+        /// metadata contains `unconfirmed_effects`. The equivalent calls of the other services fail in
+        /// the same way, and cannot confirm.
+        async fn change(
+            &self,
+            request: tonic::Request<super::ChangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::ChangeResponse>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct ChangesServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ChangesServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ChangesServer<T>
+    where
+        T: Changes,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/flotilla.v1.Changes/Change" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeSvc<T: Changes>(pub Arc<T>);
+                    impl<T: Changes> tonic::server::UnaryService<super::ChangeRequest>
+                    for ChangeSvc<T> {
+                        type Response = super::ChangeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Changes>::change(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ChangesServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "flotilla.v1.Changes";
+    impl<T> tonic::server::NamedService for ChangesServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7804,5656 +14078,6 @@ pub mod cluster_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "flotilla.v1.Cluster";
     impl<T> tonic::server::NamedService for ClusterServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ProduceRequest {
-    #[prost(uint64, tag = "1")]
-    pub correlation_id: u64,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// The client chooses the partition, using the documented key hash or, without a key, sticky
-    /// partitioning.
-    #[prost(int32, tag = "3")]
-    pub partition: i32,
-    #[prost(message, optional, tag = "4")]
-    pub batch: ::core::option::Option<RecordBatch>,
-    #[prost(int32, tag = "6")]
-    pub timeout_ms: i32,
-    /// Set for transactional writes. The first batch adds the partition to the transaction.
-    #[prost(string, optional, tag = "7")]
-    pub transactional_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// If set, the batch is appended only if its first record would have this offset. Otherwise the
-    /// error is OFFSET_CONFLICT, with the next offset in the metadata entry `actual_offset`.
-    #[prost(int64, optional, tag = "8")]
-    pub expected_offset: ::core::option::Option<i64>,
-    /// The W3C trace context of the client's send span.
-    #[prost(string, tag = "9")]
-    pub traceparent: ::prost::alloc::string::String,
-    #[prost(string, tag = "10")]
-    pub tracestate: ::prost::alloc::string::String,
-    /// If set, the request is rejected if the topic has been deleted and recreated with a different
-    /// ID.
-    #[prost(string, optional, tag = "11")]
-    pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ProduceResponse {
-    #[prost(uint64, tag = "1")]
-    pub correlation_id: u64,
-    #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<Error>,
-    #[prost(int32, tag = "3")]
-    pub partition: i32,
-    #[prost(int64, tag = "4")]
-    pub base_offset: i64,
-    #[prost(int64, tag = "5")]
-    pub log_append_time: i64,
-    #[prost(int64, tag = "6")]
-    pub log_start_offset: i64,
-    /// True if the batch was already stored. In that case base_offset is the offset of the original.
-    #[prost(bool, tag = "7")]
-    pub duplicate: bool,
-    /// Schema and size errors of individual records, by index in the batch.
-    ///
-    /// One record that violates its schema fails the batch with INVALID_ARGUMENT and the metadata
-    /// `subject`. Each such record is listed as INVALID_RECORD or UNKNOWN_SCHEMA, with the metadata
-    /// `subject`, `schema_id` and `path` where they apply. After 1 MiB of error text, the remaining
-    /// entries are INVALID_RECORD without details.
-    #[prost(message, repeated, tag = "8")]
-    pub record_errors: ::prost::alloc::vec::Vec<produce_response::RecordError>,
-    /// How long the client should wait before it sends the next batch, to stay within its quota.
-    #[prost(int64, tag = "9")]
-    pub throttle_time_ms: i64,
-}
-/// Nested message and enum types in `ProduceResponse`.
-pub mod produce_response {
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct RecordError {
-        #[prost(int32, tag = "1")]
-        pub index: i32,
-        #[prost(message, optional, tag = "2")]
-        pub error: ::core::option::Option<super::Error>,
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchRequest {
-    #[prost(message, repeated, tag = "1")]
-    pub partitions: ::prost::alloc::vec::Vec<FetchPartition>,
-    #[prost(int32, tag = "2")]
-    pub min_bytes: i32,
-    /// The maximum response size. 0 means 3 MiB, which fits the default message size limit of gRPC
-    /// clients. The first batch is returned even if it is larger.
-    #[prost(int32, tag = "3")]
-    pub max_bytes: i32,
-    #[prost(int32, tag = "4")]
-    pub max_wait_ms: i32,
-    #[prost(enumeration = "IsolationLevel", tag = "5")]
-    pub isolation_level: i32,
-    /// Returns only matching records, so offsets have gaps at both isolation levels. After scanning
-    /// 8 MiB, the server responds with next_offset even if nothing matched. min_bytes and max_bytes
-    /// count only matching records. Nodes without filters return UNIMPLEMENTED.
-    #[prost(message, optional, tag = "6")]
-    pub filter: ::core::option::Option<Filter>,
-    /// Set if the client reads Record.offset_delta and accepts gaps in offsets at both isolation
-    /// levels. If unset, the records of each returned batch have consecutive offsets, and a read
-    /// uncommitted fetch without a filter fails with UNSUPPORTED_VERSION at a gap.
-    #[prost(bool, tag = "7")]
-    pub sparse: bool,
-    /// The rack of the client. If set, a leader in another rack can respond with
-    /// preferred_read_replica, and that follower serves the next fetches. Ignored with forwarding, and
-    /// by nodes before version 0.3.
-    #[prost(string, tag = "8")]
-    pub rack_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FetchPartition {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(int32, tag = "2")]
-    pub partition: i32,
-    #[prost(int64, tag = "3")]
-    pub fetch_offset: i64,
-    /// The leader epoch known to the client. Used to fence clients with stale metadata.
-    #[prost(int64, optional, tag = "4")]
-    pub current_leader_epoch: ::core::option::Option<i64>,
-    /// Enables divergence detection. Set it to the leader_epoch of the response that returned
-    /// fetch_offset as next_offset, or to the epoch that was committed with the offset. Leave it unset
-    /// after a seek.
-    ///
-    /// A client may send the epoch of its last batch instead. While that epoch is from before a
-    /// recovery, next_offset does not skip later aborted batches until a visible batch follows. If
-    /// there are too many to scan in one fetch, it does skip them, and the next fetch reports a
-    /// divergence although no record was lost.
-    #[prost(int64, optional, tag = "5")]
-    pub last_fetched_epoch: ::core::option::Option<i64>,
-    #[prost(int32, tag = "6")]
-    pub max_bytes: i32,
-    #[prost(string, optional, tag = "7")]
-    pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
-}
-/// Selects records on the leader. A record must match every field that is set. Together, the fields
-/// are limited to 4 KiB and 64 terms. An invalid filter fails with INVALID_ARGUMENT, and the
-/// metadata contains `line` and `column`.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Filter {
-    /// The record's key is one of these.
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// The record has all of these headers.
-    #[prost(map = "string, string", tag = "2")]
-    pub header_equals: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// An expression in a subset of CEL over key, headers and timestamp. The function route matches
-    /// the header routing-key against AMQP patterns, as in
-    /// `route("eu.*.paid", "us.#") && headers\["tier"\] == "gold"`.
-    #[prost(string, tag = "3")]
-    pub expression: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub partitions: ::prost::alloc::vec::Vec<FetchedPartition>,
-    #[prost(int64, tag = "2")]
-    pub throttle_time_ms: i64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchedPartition {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(int32, tag = "2")]
-    pub partition: i32,
-    /// With OFFSET_OUT_OF_RANGE, log_start_offset and high_watermark contain the valid range.
-    #[prost(message, optional, tag = "3")]
-    pub error: ::core::option::Option<Error>,
-    #[prost(int64, tag = "4")]
-    pub high_watermark: i64,
-    #[prost(int64, tag = "5")]
-    pub last_stable_offset: i64,
-    #[prost(int64, tag = "6")]
-    pub log_start_offset: i64,
-    /// With read committed isolation, the server has already removed aborted records. The first batch
-    /// can start before fetch_offset.
-    #[prost(message, repeated, tag = "7")]
-    pub batches: ::prost::alloc::vec::Vec<RecordBatch>,
-    /// The offset to fetch next, even if batches is empty. It skips filtered, aborted and compacted
-    /// records.
-    #[prost(int64, tag = "8")]
-    pub next_offset: i64,
-    /// Set if a forced recovery after last_fetched_epoch has lost the records from this offset up to
-    /// fetch_offset. Below feature level 17, they are reused. The response has no batches, and
-    /// next_offset equals this offset. It is returned at once, and takes precedence over
-    /// OFFSET_OUT_OF_RANGE. If the offset has been deleted, this is the log start offset instead.
-    #[prost(int64, optional, tag = "9")]
-    pub diverging_offset: ::core::option::Option<i64>,
-    /// True if records between fetch_offset and next_offset may have been filtered out or removed. Set
-    /// only if the request set sparse. If it did and this is false, a gap in a read uncommitted fetch
-    /// is an error.
-    #[prost(bool, tag = "10")]
-    pub sparse: bool,
-    /// The epoch of the responding leader. Send it as last_fetched_epoch together with next_offset.
-    /// Unset if error is set, and by older nodes.
-    #[prost(int64, optional, tag = "11")]
-    pub leader_epoch: ::core::option::Option<i64>,
-    /// True if compaction may have removed records between fetch_offset and next_offset. The records
-    /// that replace them are below last_stable_offset of this response, so a reader that needs every
-    /// key must continue at least to that offset.
-    #[prost(bool, tag = "12")]
-    pub compacted: bool,
-    /// A follower in the request's rack. The response has no batches. Fetch from that node, with the
-    /// same rack_id, until it returns an error or the leader epoch changes. Then return to the leader.
-    #[prost(message, optional, tag = "13")]
-    pub preferred_read_replica: ::core::option::Option<Leader>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ConsumeRequest {
-    #[prost(oneof = "consume_request::Request", tags = "1, 2, 3")]
-    pub request: ::core::option::Option<consume_request::Request>,
-}
-/// Nested message and enum types in `ConsumeRequest`.
-pub mod consume_request {
-    /// The first message of the stream.
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct Open {
-        #[prost(message, repeated, tag = "1")]
-        pub partitions: ::prost::alloc::vec::Vec<super::FetchPartition>,
-        #[prost(enumeration = "super::IsolationLevel", tag = "2")]
-        pub isolation_level: i32,
-        #[prost(message, optional, tag = "3")]
-        pub filter: ::core::option::Option<super::Filter>,
-        #[prost(message, optional, tag = "4")]
-        pub credit: ::core::option::Option<super::Credit>,
-        /// These three fields are reserved and must be unset, because a partition's leader cannot verify
-        /// group membership. The coordinator fences a member's commits instead.
-        #[prost(string, tag = "5")]
-        pub group_id: ::prost::alloc::string::String,
-        #[prost(string, tag = "6")]
-        pub member_id: ::prost::alloc::string::String,
-        #[prost(int64, tag = "7")]
-        pub member_epoch: i64,
-        /// See FetchRequest.sparse.
-        #[prost(bool, tag = "8")]
-        pub sparse: bool,
-    }
-    /// Changes the position in partitions. Also adds, pauses (max_bytes 0) and removes partitions.
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct Seek {
-        #[prost(message, repeated, tag = "1")]
-        pub partitions: ::prost::alloc::vec::Vec<super::FetchPartition>,
-        #[prost(message, repeated, tag = "2")]
-        pub removed: ::prost::alloc::vec::Vec<super::TopicPartition>,
-    }
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Request {
-        #[prost(message, tag = "1")]
-        Open(Open),
-        #[prost(message, tag = "2")]
-        Credit(super::Credit),
-        #[prost(message, tag = "3")]
-        Seek(Seek),
-    }
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Credit {
-    /// Bytes to add to the remaining credit. For Log.Consume, a batch costs the size of its body.
-    #[prost(int64, tag = "1")]
-    pub bytes: i64,
-    /// Records to add to the remaining credit. For Log.Consume, 0 means no record limit. Queue.Receive
-    /// delivers no records without record credit.
-    #[prost(int64, tag = "2")]
-    pub records: i64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ConsumeResponse {
-    /// The number of Seek messages that the server had applied. After a seek, discard that partition's
-    /// responses with a lower count.
-    #[prost(uint64, tag = "3")]
-    pub seek_count: u64,
-    #[prost(oneof = "consume_response::Response", tags = "1, 2")]
-    pub response: ::core::option::Option<consume_response::Response>,
-}
-/// Nested message and enum types in `ConsumeResponse`.
-pub mod consume_response {
-    /// Sent every 5 seconds while the stream is idle, and once when it reaches the end of the log.
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct Keepalive {
-        #[prost(message, repeated, tag = "1")]
-        pub positions: ::prost::alloc::vec::Vec<super::FetchedPartition>,
-    }
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Response {
-        /// Has no batches if the position only advanced over filtered or aborted records. After an error
-        /// or a diverging offset, the partition is removed from the stream until a Seek adds it again.
-        #[prost(message, tag = "1")]
-        Batch(super::FetchedPartition),
-        #[prost(message, tag = "2")]
-        Keepalive(Keepalive),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListOffsetsRequest {
-    #[prost(message, repeated, tag = "1")]
-    pub queries: ::prost::alloc::vec::Vec<list_offsets_request::Query>,
-    #[prost(enumeration = "IsolationLevel", tag = "2")]
-    pub isolation_level: i32,
-}
-/// Nested message and enum types in `ListOffsetsRequest`.
-pub mod list_offsets_request {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Query {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(int32, tag = "2")]
-        pub partition: i32,
-        #[prost(oneof = "query::Position", tags = "3, 4, 5")]
-        pub position: ::core::option::Option<query::Position>,
-    }
-    /// Nested message and enum types in `Query`.
-    pub mod query {
-        #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-        pub enum Position {
-            #[prost(bool, tag = "3")]
-            Earliest(bool),
-            #[prost(bool, tag = "4")]
-            Latest(bool),
-            /// Find the first offset that was appended at or after this time, in milliseconds since the
-            /// Unix epoch.
-            #[prost(int64, tag = "5")]
-            TimestampMs(i64),
-        }
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListOffsetsResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub results: ::prost::alloc::vec::Vec<list_offsets_response::Result>,
-}
-/// Nested message and enum types in `ListOffsetsResponse`.
-pub mod list_offsets_response {
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct Result {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(int32, tag = "2")]
-        pub partition: i32,
-        #[prost(message, optional, tag = "3")]
-        pub error: ::core::option::Option<super::Error>,
-        /// The offset, or -1 if no record was appended at or after the requested time.
-        #[prost(int64, tag = "4")]
-        pub offset: i64,
-        #[prost(int64, tag = "5")]
-        pub timestamp_ms: i64,
-        #[prost(int64, tag = "6")]
-        pub leader_epoch: i64,
-    }
-}
-/// Generated client implementations.
-pub mod log_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct LogClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl LogClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> LogClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> LogClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            LogClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Appends record batches. Requests can be pipelined, and each response carries the correlation_id
-        /// of its request. Responses for the same partition and producer arrive in request order, and all
-        /// others in completion order. After a half-close, the server responds to all pending requests and
-        /// ends the stream.
-        ///
-        /// Read responses while you send: the node stops reading from a stream that has 1,024 batches
-        /// awaiting a response.
-        pub async fn produce(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::ProduceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ProduceResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Log/Produce");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Produce"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// Reads record batches. This is a stateless long poll that returns when min_bytes are available,
-        /// the response is full, or max_wait_ms has elapsed.
-        ///
-        /// The node fills each response starting at a partition whose batch did not fit an earlier one, or
-        /// else at a random one, so no partition starves. The entries are always in request order.
-        pub async fn fetch(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FetchRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Log/Fetch");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Fetch"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Pushes record batches with credit-based flow control. A whole batch is sent whenever the credit
-        /// is positive, so the credit can be overdrawn by one batch. After a half-close, the stream ends
-        /// when it has no credit or no active partition left. It fails with UNAVAILABLE when the node
-        /// stops or the token expires.
-        pub async fn consume(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::ConsumeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ConsumeResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Log/Consume");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Consume"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// Returns the start offset, the end offset or the offset at a timestamp for each partition.
-        pub async fn list_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListOffsetsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Log/ListOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Log", "ListOffsets"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod log_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with LogServer.
-    #[async_trait]
-    pub trait Log: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Produce method.
-        type ProduceStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ProduceResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Appends record batches. Requests can be pipelined, and each response carries the correlation_id
-        /// of its request. Responses for the same partition and producer arrive in request order, and all
-        /// others in completion order. After a half-close, the server responds to all pending requests and
-        /// ends the stream.
-        ///
-        /// Read responses while you send: the node stops reading from a stream that has 1,024 batches
-        /// awaiting a response.
-        async fn produce(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::ProduceStream>, tonic::Status>;
-        /// Reads record batches. This is a stateless long poll that returns when min_bytes are available,
-        /// the response is full, or max_wait_ms has elapsed.
-        ///
-        /// The node fills each response starting at a partition whose batch did not fit an earlier one, or
-        /// else at a random one, so no partition starves. The entries are always in request order.
-        async fn fetch(
-            &self,
-            request: tonic::Request<super::FetchRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status>;
-        /// Server streaming response type for the Consume method.
-        type ConsumeStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ConsumeResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Pushes record batches with credit-based flow control. A whole batch is sent whenever the credit
-        /// is positive, so the credit can be overdrawn by one batch. After a half-close, the stream ends
-        /// when it has no credit or no active partition left. It fails with UNAVAILABLE when the node
-        /// stops or the token expires.
-        async fn consume(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::ConsumeStream>, tonic::Status>;
-        /// Returns the start offset, the end offset or the offset at a timestamp for each partition.
-        async fn list_offsets(
-            &self,
-            request: tonic::Request<super::ListOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListOffsetsResponse>,
-            tonic::Status,
-        >;
-    }
-    #[derive(Debug)]
-    pub struct LogServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> LogServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for LogServer<T>
-    where
-        T: Log,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/flotilla.v1.Log/Produce" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProduceSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::StreamingService<super::ProduceRequest>
-                    for ProduceSvc<T> {
-                        type Response = super::ProduceResponse;
-                        type ResponseStream = T::ProduceStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ProduceRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::produce(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProduceSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Log/Fetch" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::FetchRequest>
-                    for FetchSvc<T> {
-                        type Response = super::FetchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::fetch(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Log/Consume" => {
-                    #[allow(non_camel_case_types)]
-                    struct ConsumeSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::StreamingService<super::ConsumeRequest>
-                    for ConsumeSvc<T> {
-                        type Response = super::ConsumeResponse;
-                        type ResponseStream = T::ConsumeStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ConsumeRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::consume(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ConsumeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Log/ListOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListOffsetsSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::ListOffsetsRequest>
-                    for ListOffsetsSvc<T> {
-                        type Response = super::ListOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::list_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for LogServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "flotilla.v1.Log";
-    impl<T> tonic::server::NamedService for LogServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// Produces a record to a topic whenever it is due. After an outage, one record replaces all missed
-/// times. Each record has the headers `schedule.name` and `schedule.time`.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Schedule {
-    /// Unique in the cluster. It follows the rules of topic names.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// Defaults to the partition of the key, or else of the name. A schedule with a key then follows
-    /// that key when partitions are added.
-    #[prost(int32, optional, tag = "3")]
-    pub partition: ::core::option::Option<i32>,
-    /// Minute, hour, day of month, month and day of week, such as `0 3 * * *`. Set this or `every`.
-    #[prost(string, tag = "4")]
-    pub cron: ::prost::alloc::string::String,
-    /// The IANA time zone of `cron`. Defaults to UTC.
-    #[prost(string, tag = "5")]
-    pub zone: ::prost::alloc::string::String,
-    /// A fixed interval, from 1 second to 366 days.
-    #[prost(message, optional, tag = "6")]
-    pub every: ::core::option::Option<::prost_types::Duration>,
-    /// The key, the value and the headers have at most 16 KiB together. Responses contain them only
-    /// for the schedule's creator and for principals that may read the topic.
-    #[prost(bytes = "bytes", optional, tag = "7")]
-    pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "8")]
-    pub value: ::core::option::Option<::prost::bytes::Bytes>,
-    #[prost(message, repeated, tag = "9")]
-    pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// If set, each record expires this long after it was produced, so that runs do not pile up without
-    /// workers. From 1 second to 366 days. Requires feature level 16.
-    #[prost(message, optional, tag = "15")]
-    pub expire_after: ::core::option::Option<::prost_types::Duration>,
-    /// The principal whose permissions and quota apply to each run.
-    #[prost(string, tag = "10")]
-    pub creator: ::prost::alloc::string::String,
-    #[prost(bool, tag = "11")]
-    pub paused: bool,
-    /// The next three times. Empty while the schedule is paused.
-    #[prost(message, repeated, tag = "12")]
-    pub next_times: ::prost::alloc::vec::Vec<::prost_types::Timestamp>,
-    /// When it last produced a record that was due.
-    #[prost(message, optional, tag = "13")]
-    pub last_run: ::core::option::Option<::prost_types::Timestamp>,
-    /// Why the record that is due has not been produced. It is retried every second.
-    #[prost(string, tag = "14")]
-    pub last_error: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CreateScheduleRequest {
-    #[prost(message, optional, tag = "1")]
-    pub schedule: ::core::option::Option<Schedule>,
-    /// If true, return the schedule with its next times without creating it.
-    #[prost(bool, tag = "2")]
-    pub validate_only: bool,
-    /// If true, an existing schedule of this name is updated, and then runs as the caller. It keeps its
-    /// pause, and its next time unless the rule changes. Requires feature level 16. If false, the call
-    /// fails with ALREADY_EXISTS.
-    #[prost(bool, tag = "3")]
-    pub replace: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListSchedulesRequest {
-    /// If set, only the schedules of this topic are listed.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub page_token: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListSchedulesResponse {
-    /// Up to 100 schedules, ordered by name.
-    #[prost(message, repeated, tag = "1")]
-    pub schedules: ::prost::alloc::vec::Vec<Schedule>,
-    #[prost(string, tag = "2")]
-    pub next_page_token: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PauseScheduleRequest {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// If false, the schedule is resumed. The times that passed while it was paused are skipped.
-    #[prost(bool, tag = "2")]
-    pub paused: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunScheduleRequest {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RunScheduleResponse {
-    #[prost(int32, tag = "1")]
-    pub partition: i32,
-    #[prost(int64, tag = "2")]
-    pub offset: i64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteScheduleRequest {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteScheduleResponse {}
-/// The lease, retry, ordering and dead-letter settings of a queue group.
-///
-/// A record moves through the states
-/// `AVAILABLE -> ACQUIRED -> ACKNOWLEDGED | DELAYED | ARCHIVING -> ARCHIVED`. Leases and settlements
-/// are replicated through Raft.
-///
-/// A settlement in a transaction moves the record from ACQUIRED to TX_PENDING, where its lease does
-/// not expire. A commit applies the settlement. An abort ends the delivery as a failed attempt, or
-/// without an attempt if the settlement was a release.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueuePolicy {
-    /// The lease duration, unless the worker requests another. Defaults to 30 seconds.
-    #[prost(message, optional, tag = "1")]
-    pub lease_duration: ::core::option::Option<::prost_types::Duration>,
-    /// The number of failed attempts after which a record is dead-lettered. Defaults to 5.
-    #[prost(int32, tag = "2")]
-    pub max_deliveries: i32,
-    /// The maximum number of leased records per partition.
-    #[prost(int32, tag = "3")]
-    pub max_in_flight: i32,
-    #[prost(enumeration = "queue_policy::Order", tag = "4")]
-    pub order: i32,
-    #[prost(message, optional, tag = "5")]
-    pub backoff: ::core::option::Option<queue_policy::Backoff>,
-    /// Defaults to `TOPIC.GROUP.dlq`.
-    #[prost(string, tag = "6")]
-    pub dead_letter_topic: ::prost::alloc::string::String,
-    /// Whether a dead letter contains a copy of the value. If false, it only has headers that refer to
-    /// the original record. Defaults to true.
-    #[prost(bool, optional, tag = "7")]
-    pub dead_letter_copy_value: ::core::option::Option<bool>,
-}
-/// Nested message and enum types in `QueuePolicy`.
-pub mod queue_policy {
-    #[derive(Clone, Copy, PartialEq, ::prost::Message)]
-    pub struct Backoff {
-        #[prost(message, optional, tag = "1")]
-        pub initial: ::core::option::Option<::prost_types::Duration>,
-        #[prost(message, optional, tag = "2")]
-        pub max: ::core::option::Option<::prost_types::Duration>,
-        #[prost(double, tag = "3")]
-        pub multiplier: f64,
-        /// The randomized fraction of each backoff, from 0 to 1. A backoff that omits it has no jitter.
-        #[prost(double, tag = "4")]
-        pub jitter: f64,
-    }
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Order {
-        /// Same as ORDER_NONE.
-        Unspecified = 0,
-        None = 1,
-        /// Records with the same key are delivered strictly in order, including across retries.
-        Key = 2,
-    }
-    impl Order {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "ORDER_UNSPECIFIED",
-                Self::None => "ORDER_NONE",
-                Self::Key => "ORDER_KEY",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "ORDER_UNSPECIFIED" => Some(Self::Unspecified),
-                "ORDER_NONE" => Some(Self::None),
-                "ORDER_KEY" => Some(Self::Key),
-                _ => None,
-            }
-        }
-    }
-}
-/// A number of records per period.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Rate {
-    /// From 1 to 1,000,000,000.
-    #[prost(int64, tag = "1")]
-    pub records: i64,
-    /// A whole number of milliseconds, from 1 millisecond to 1 day.
-    #[prost(message, optional, tag = "2")]
-    pub period: ::core::option::Option<::prost_types::Duration>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ReceiveRequest {
-    #[prost(oneof = "receive_request::Request", tags = "1, 2, 3, 4")]
-    pub request: ::core::option::Option<receive_request::Request>,
-}
-/// Nested message and enum types in `ReceiveRequest`.
-pub mod receive_request {
-    /// Replaces the stream's credit, so that a worker can also withdraw it. If it gives credit to a
-    /// stream that had none, the leader responds with `deliveries` or with `empty`. Deliveries that are
-    /// in transit still arrive. Before closing the stream, a worker can wait for them by sending an
-    /// empty `settle` and reading up to its response.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct CreditLimit {
-        /// The total number of records that the stream may deliver, including those that it has already
-        /// delivered. Bytes are not limited.
-        #[prost(int64, tag = "1")]
-        pub records: i64,
-    }
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct Open {
-        #[prost(string, tag = "1")]
-        pub group_id: ::prost::alloc::string::String,
-        /// A UUID that the worker generates once.
-        #[prost(string, tag = "2")]
-        pub member_id: ::prost::alloc::string::String,
-        /// Reserved and ignored. Workers have no epochs, because delivery IDs fence them.
-        #[prost(int64, tag = "3")]
-        pub member_epoch: i64,
-        #[prost(message, repeated, tag = "4")]
-        pub partitions: ::prost::alloc::vec::Vec<super::TopicPartition>,
-        /// The initial credit. If unset, no records are delivered until a Credit message arrives.
-        #[prost(message, optional, tag = "5")]
-        pub credit: ::core::option::Option<super::Credit>,
-        /// If this stream creates the group, the group gets this filter, which requires feature level 6.
-        /// Otherwise the call fails with INVALID_ARGUMENT unless the group has the same filter. If
-        /// unset, the group's filter applies.
-        #[prost(message, optional, tag = "6")]
-        pub filter: ::core::option::Option<super::Filter>,
-        /// When reopening a stream, the delivery IDs that are still in flight. The worker keeps these
-        /// leases. Its other records in these partitions are redelivered to other workers immediately,
-        /// without counting as failed attempts.
-        #[prost(bytes = "bytes", repeated, tag = "7")]
-        pub held: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-        /// Whether the worker supports Delivery.confirm_start. If false, a group with max_deliveries 1
-        /// delivers one record at a time.
-        #[prost(bool, tag = "8")]
-        pub confirms_start: bool,
-        /// If true, the server sends GroupState first, and again whenever it changes.
-        #[prost(bool, tag = "9")]
-        pub report_group: bool,
-        /// If true and the group does not exist in any topic, fail with NOT_FOUND instead of creating it
-        /// with the default policy.
-        #[prost(bool, tag = "10")]
-        pub require_group: bool,
-        #[prost(enumeration = "Probe", tag = "11")]
-        pub probe: i32,
-        /// If true, the worker receives only the group's canary share. Requires report_group and feature
-        /// level 7. Older nodes ignore this field, so check GroupState.canary.
-        #[prost(bool, tag = "12")]
-        pub canary: bool,
-        /// If true, the server sends ReceiveResponse.idle. Older nodes ignore this field, so check
-        /// GroupState.report_idle.
-        #[prost(bool, tag = "13")]
-        pub report_idle: bool,
-        /// In a group with fair_by, the leader stops delivering a tenant's records to this worker after
-        /// consecutive failures. Delivery.tenant is set if it does so.
-        #[prost(message, optional, tag = "14")]
-        pub tenant_breaker: ::core::option::Option<TenantBreaker>,
-        /// Increases with each stream that this member opens. A stream fails without any effect if the
-        /// leader knows a higher one, so a delayed request cannot release running jobs. With 0, the
-        /// stream that arrives last replaces the others.
-        #[prost(uint64, tag = "15")]
-        pub sequence: u64,
-        /// If true, the worker sends CreditLimit instead of Credit, and grants credit to its other
-        /// streams after `empty`. Older nodes ignore this field, so check GroupState.credit_limits.
-        #[prost(bool, tag = "16")]
-        pub credit_limits: bool,
-        /// If true, the server sends ReceiveResponse.cancelled. Older nodes ignore this field.
-        #[prost(bool, tag = "17")]
-        pub report_cancelled: bool,
-    }
-    /// A circuit breaker for each tenant and partition. After a pause, one record is the probe.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct TenantBreaker {
-        /// The number of consecutive failures that opens it. 0 disables it.
-        #[prost(int32, tag = "1")]
-        pub failures: i32,
-        /// The first pause, which each failed probe doubles. Defaults to 1 second; at most 1 hour.
-        #[prost(message, optional, tag = "2")]
-        pub pause: ::core::option::Option<::prost_types::Duration>,
-        /// The longest pause. Defaults to 1 minute; at most 1 hour.
-        #[prost(message, optional, tag = "3")]
-        pub pause_max: ::core::option::Option<::prost_types::Duration>,
-    }
-    /// Delivery mode for a worker that is testing whether an outage is over. Records are delivered one
-    /// at a time from the next priority and tenant, avoiding the oldest, which may be a poison record.
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Probe {
-        /// Normal delivery.
-        Unspecified = 0,
-        /// Deliver only records that have no failed attempts.
-        FreshOnly = 1,
-        /// Prefer records that have no failed attempts, but deliver others if there are none.
-        FreshFirst = 2,
-    }
-    impl Probe {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "PROBE_UNSPECIFIED",
-                Self::FreshOnly => "PROBE_FRESH_ONLY",
-                Self::FreshFirst => "PROBE_FRESH_FIRST",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "PROBE_UNSPECIFIED" => Some(Self::Unspecified),
-                "PROBE_FRESH_ONLY" => Some(Self::FreshOnly),
-                "PROBE_FRESH_FIRST" => Some(Self::FreshFirst),
-                _ => None,
-            }
-        }
-    }
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Request {
-        #[prost(message, tag = "1")]
-        Open(Open),
-        #[prost(message, tag = "2")]
-        Credit(super::Credit),
-        #[prost(message, tag = "3")]
-        Settle(super::SettleRequest),
-        /// Requires GroupState.credit_limits.
-        #[prost(message, tag = "4")]
-        CreditLimit(CreditLimit),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ReceiveResponse {
-    #[prost(oneof = "receive_response::Response", tags = "1, 2, 3, 4, 5, 6, 7")]
-    pub response: ::core::option::Option<receive_response::Response>,
-}
-/// Nested message and enum types in `ReceiveResponse`.
-pub mod receive_response {
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Empty {}
-    /// Leased jobs that have been cancelled. Their leases remain valid. Release those that have not
-    /// started, and signal the handlers of the others. Any outcome except ACK cancels them.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Cancelled {
-        #[prost(bytes = "bytes", repeated, tag = "1")]
-        pub delivery_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    }
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct GroupState {
-        /// True if this stream created the group with the default policy.
-        #[prost(bool, tag = "1")]
-        pub created: bool,
-        /// Unset if the group has the default policy.
-        #[prost(message, optional, tag = "2")]
-        pub custom_policy: ::core::option::Option<super::QueuePolicy>,
-        /// The group's filter, as a canonical expression. Unset if it has none.
-        #[prost(message, optional, tag = "3")]
-        pub filter: ::core::option::Option<super::Filter>,
-        /// As in Group.
-        #[prost(message, optional, tag = "4")]
-        pub max_rate: ::core::option::Option<super::Rate>,
-        #[prost(double, optional, tag = "5")]
-        pub canary_percent: ::core::option::Option<f64>,
-        /// Confirms Open.canary.
-        #[prost(bool, tag = "6")]
-        pub canary: bool,
-        /// Confirms Open.report_idle.
-        #[prost(bool, tag = "7")]
-        pub report_idle: bool,
-        /// As in Group.
-        #[prost(string, tag = "8")]
-        pub priority_by: ::prost::alloc::string::String,
-        #[prost(string, tag = "9")]
-        pub fair_by: ::prost::alloc::string::String,
-        #[prost(int32, tag = "10")]
-        pub max_in_flight_per_tenant: i32,
-        #[prost(map = "string, string", tag = "11")]
-        pub queue_settings: ::std::collections::HashMap<
-            ::prost::alloc::string::String,
-            ::prost::alloc::string::String,
-        >,
-        /// Confirms Open.credit_limits.
-        #[prost(bool, tag = "12")]
-        pub credit_limits: bool,
-    }
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Response {
-        #[prost(message, tag = "1")]
-        Deliveries(super::Deliveries),
-        #[prost(message, tag = "2")]
-        Settled(super::SettleResponse),
-        /// Notifies the worker that it has lost leases.
-        #[prost(message, tag = "3")]
-        LeaseLost(super::LeaseLost),
-        /// Sent only if Open.report_group is set.
-        #[prost(message, tag = "4")]
-        Group(GroupState),
-        /// Sent only if Open.report_idle is set. True if the worker has credit and the leader has found
-        /// no record to deliver to it. This holds until the next `deliveries` or `settled`, or until
-        /// `idle` is false, which means that the leader is scanning a new backlog.
-        #[prost(bool, tag = "5")]
-        Idle(bool),
-        /// Responds to a CreditLimit for which the leader has no record now. The credit remains.
-        #[prost(message, tag = "6")]
-        Empty(Empty),
-        /// Sent only if Open.report_cancelled is set, and again on each stream that names them in `held`.
-        #[prost(message, tag = "7")]
-        Cancelled(Cancelled),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Deliveries {
-    #[prost(message, repeated, tag = "1")]
-    pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Delivery {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(int32, tag = "2")]
-    pub partition: i32,
-    #[prost(int64, tag = "3")]
-    pub offset: i64,
-    /// Identifies this delivery. Only the ID of the latest delivery can settle the record.
-    #[prost(bytes = "bytes", tag = "4")]
-    pub delivery_id: ::prost::bytes::Bytes,
-    /// The attempt number: the number of failed attempts plus one.
-    #[prost(int32, tag = "5")]
-    pub delivery_count: i32,
-    /// The number of times that the record has been delivered.
-    #[prost(int32, tag = "6")]
-    pub acquire_count: i32,
-    #[prost(message, optional, tag = "7")]
-    pub lease_expires: ::core::option::Option<::prost_types::Timestamp>,
-    #[prost(int64, tag = "8")]
-    pub timestamp_ms: i64,
-    #[prost(message, optional, tag = "9")]
-    pub record: ::core::option::Option<Record>,
-    #[prost(int32, optional, tag = "10")]
-    pub schema_id: ::core::option::Option<i32>,
-    /// If true, extend the lease and wait for the response before processing the record. If the lease
-    /// expires without an extension, it does not count as a failed attempt. Set only on streams with
-    /// Open.confirms_start.
-    #[prost(bool, tag = "11")]
-    pub confirm_start: bool,
-    /// From 0 to 9, if the group has priority_by. Start prefetched records with a higher one first.
-    #[prost(int32, optional, tag = "12")]
-    pub priority: ::core::option::Option<i32>,
-    /// A hash of the record's tenant, if Open.tenant_breaker applies to it. A breaker for the whole
-    /// worker should then count each tenant only once in a series of failures.
-    #[prost(fixed64, optional, tag = "13")]
-    pub tenant: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaseLost {
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    pub delivery_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PullRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// 0 is treated as 1. A response has at most 1,000 records or 3 MiB.
-    #[prost(int32, tag = "3")]
-    pub max_records: i32,
-    /// How long to wait for the first record. The node's broker.fetch_wait_max limits it. Set a longer
-    /// gRPC deadline.
-    #[prost(int32, tag = "4")]
-    pub max_wait_ms: i32,
-    /// Overrides the lease duration of the group.
-    #[prost(message, optional, tag = "5")]
-    pub lease_duration: ::core::option::Option<::prost_types::Duration>,
-    /// If true, the worker receives only the group's canary share. Requires feature level 7. Older
-    /// nodes ignore this field, so check PullResponse.canary.
-    #[prost(bool, tag = "6")]
-    pub canary: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PullResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
-    /// Confirms PullRequest.canary.
-    #[prost(bool, tag = "2")]
-    pub canary: bool,
-    /// Problems that did not prevent the call, such as a group that it has created. Log them.
-    #[prost(string, repeated, tag = "3")]
-    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SettleRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// At most 10,000.
-    #[prost(message, repeated, tag = "2")]
-    pub settlements: ::prost::alloc::vec::Vec<settle_request::Settlement>,
-}
-/// Nested message and enum types in `SettleRequest`.
-pub mod settle_request {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Settlement {
-        #[prost(bytes = "bytes", tag = "1")]
-        pub delivery_id: ::prost::bytes::Bytes,
-        #[prost(enumeration = "Outcome", tag = "2")]
-        pub outcome: i32,
-        /// For RETRY, overrides the backoff. For EXTEND, the new lease duration. A RELEASE with a delay
-        /// snoozes the record: it never uses an attempt, however often it is repeated.
-        #[prost(message, optional, tag = "3")]
-        pub delay: ::core::option::Option<::prost_types::Duration>,
-        /// The failure reason, which is stored with the dead letter.
-        #[prost(string, tag = "4")]
-        pub reason: ::prost::alloc::string::String,
-        /// For RELEASE, indicates that the record was only prefetched or displayed. Without this flag,
-        /// releases of a record are delayed by the backoff after the 3rd and count as failed attempts
-        /// after the 20th.
-        #[prost(bool, tag = "5")]
-        pub unprocessed: bool,
-        /// Where the failure occurred, such as stack frames, innermost first, or the last lines of stderr.
-        /// It gets the space that `reason` leaves. Ignored below feature level 17.
-        #[prost(string, tag = "6")]
-        pub stack: ::prost::alloc::string::String,
-    }
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Outcome {
-        Unspecified = 0,
-        /// The record was processed successfully. From feature level 17, this also succeeds after the
-        /// lease has expired, until the record is delivered again or dead-lettered. So does repeating it.
-        Ack = 1,
-        /// Return the record to the queue. This does not count as a failed attempt.
-        Release = 2,
-        /// Processing failed. This counts as a failed attempt, and the record is redelivered after the
-        /// backoff.
-        Retry = 3,
-        /// The record can never be processed. It is dead-lettered immediately.
-        Reject = 4,
-        /// Processing is still in progress. Extend the lease.
-        Extend = 5,
-    }
-    impl Outcome {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "OUTCOME_UNSPECIFIED",
-                Self::Ack => "OUTCOME_ACK",
-                Self::Release => "OUTCOME_RELEASE",
-                Self::Retry => "OUTCOME_RETRY",
-                Self::Reject => "OUTCOME_REJECT",
-                Self::Extend => "OUTCOME_EXTEND",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
-                "OUTCOME_ACK" => Some(Self::Ack),
-                "OUTCOME_RELEASE" => Some(Self::Release),
-                "OUTCOME_RETRY" => Some(Self::Retry),
-                "OUTCOME_REJECT" => Some(Self::Reject),
-                "OUTCOME_EXTEND" => Some(Self::Extend),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SettleResult {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub delivery_id: ::prost::bytes::Bytes,
-    /// Set if the settlement failed, typically with LEASE_EXPIRED or INVALID_RECORD_STATE. The
-    /// metadata entry `applied` is "true" if an earlier request with the same delivery_id and outcome
-    /// took effect, "false" if none did, and absent if the leader cannot determine this.
-    #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<Error>,
-    /// Set in the result of an extension if the job has been cancelled, so its handler may stop.
-    #[prost(bool, tag = "3")]
-    pub cancel_requested: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SettleResponse {
-    /// One result per settlement, in request order.
-    #[prost(message, repeated, tag = "1")]
-    pub results: ::prost::alloc::vec::Vec<SettleResult>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CancelRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// Set exactly one of key, filter, positions and message_id. Only the records that were stored
-    /// before the first call are affected.
-    #[prost(bytes = "bytes", optional, tag = "3")]
-    pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    #[prost(message, optional, tag = "4")]
-    pub filter: ::core::option::Option<Filter>,
-    /// At most 10,000.
-    #[prost(message, repeated, tag = "5")]
-    pub positions: ::prost::alloc::vec::Vec<cancel_request::Position>,
-    /// If true, only count the records.
-    #[prost(bool, tag = "6")]
-    pub validate_only: bool,
-    #[prost(string, tag = "7")]
-    pub page_token: ::prost::alloc::string::String,
-    /// Requires feature level 16.
-    #[prost(string, tag = "8")]
-    pub message_id: ::prost::alloc::string::String,
-    /// If true, leased jobs lose their leases and are cancelled at once. Their handlers may still be
-    /// running when the next job of a key is delivered. Requires feature level 17. Older nodes ignore
-    /// this field, and count the jobs as `leased`.
-    #[prost(bool, tag = "9")]
-    pub revoke_leases: bool,
-}
-/// Nested message and enum types in `CancelRequest`.
-pub mod cancel_request {
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Position {
-        #[prost(int32, tag = "1")]
-        pub partition: i32,
-        #[prost(int64, tag = "2")]
-        pub offset: i64,
-    }
-}
-/// The unsettled records that this call has matched. All counts are 0 if there were none.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CancelResponse {
-    /// These records are not delivered afterwards, unless a seek reopens them. Records that a failed
-    /// call has cancelled are not counted by its retry.
-    #[prost(int64, tag = "1")]
-    pub cancelled: i64,
-    /// A worker holds them and may still acknowledge them. From feature level 16, any other outcome
-    /// cancels them.
-    #[prost(int64, tag = "2")]
-    pub leased: i64,
-    /// Like `leased`, but an open transaction has a settlement for them.
-    #[prost(int64, tag = "3")]
-    pub pending_commit: i64,
-    /// Replayed dead letters, which cannot be cancelled below feature level 16.
-    #[prost(int64, tag = "4")]
-    pub replayed: i64,
-    /// Not cancelled, because they wait to be stored as dead letters.
-    #[prost(int64, tag = "5")]
-    pub archiving: i64,
-    /// Empty once all partitions have been searched.
-    #[prost(string, tag = "6")]
-    pub next_page_token: ::prost::alloc::string::String,
-    /// True if the records in `leased` and `pending_commit` are not delivered again.
-    #[prost(bool, tag = "7")]
-    pub covers_leased: bool,
-}
-/// Selects jobs. Set at most one field. All except `positions` make the leaders scan the topic.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct JobSelector {
-    #[prost(bytes = "bytes", optional, tag = "1")]
-    pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    #[prost(string, tag = "2")]
-    pub message_id: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "3")]
-    pub filter: ::core::option::Option<Filter>,
-    /// At most 10,000.
-    #[prost(message, repeated, tag = "4")]
-    pub positions: ::prost::alloc::vec::Vec<cancel_request::Position>,
-}
-/// A record and its state in one queue group. To get its value, read its position.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Job {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(int32, tag = "2")]
-    pub partition: i32,
-    #[prost(int64, tag = "3")]
-    pub offset: i64,
-    #[prost(enumeration = "job::State", tag = "4")]
-    pub state: i32,
-    /// The failed attempts, plus the running one. Not kept for finished, cancelled and skipped jobs,
-    /// like the next two fields.
-    #[prost(int32, tag = "5")]
-    pub attempts: i32,
-    /// The first 256 bytes of the reason of the last failed attempt.
-    #[prost(string, tag = "6")]
-    pub last_error: ::prost::alloc::string::String,
-    /// The member ID or the address of the worker that holds it, or else of the last one that failed.
-    #[prost(string, tag = "7")]
-    pub worker: ::prost::alloc::string::String,
-    /// When a waiting, delayed or retrying job became or becomes due.
-    #[prost(message, optional, tag = "8")]
-    pub due: ::core::option::Option<::prost_types::Timestamp>,
-    /// Set while it is running.
-    #[prost(message, optional, tag = "9")]
-    pub lease_expires: ::core::option::Option<::prost_types::Timestamp>,
-    /// It was cancelled while running, so this attempt is its last.
-    #[prost(bool, tag = "10")]
-    pub cancel_requested: bool,
-    /// The first 1,024 bytes of its key.
-    #[prost(bytes = "bytes", optional, tag = "11")]
-    pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    #[prost(string, tag = "12")]
-    pub message_id: ::prost::alloc::string::String,
-    /// The trace in which it was produced.
-    #[prost(string, tag = "13")]
-    pub trace_id: ::prost::alloc::string::String,
-    /// When it was stored.
-    #[prost(message, optional, tag = "14")]
-    pub enqueued: ::core::option::Option<::prost_types::Timestamp>,
-    /// The start of Settlement.stack of the last failed attempt. It shares the bytes of `last_error`.
-    #[prost(string, tag = "15")]
-    pub stack: ::prost::alloc::string::String,
-}
-/// Nested message and enum types in `Job`.
-pub mod job {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum State {
-        Unspecified = 0,
-        /// It is due, and waits for a worker or for an earlier job with the same key.
-        Waiting = 1,
-        /// Its producer has delayed it, or it was snoozed or rescheduled.
-        Delayed = 2,
-        /// A worker holds it.
-        Running = 3,
-        /// It has failed, and waits for its next attempt.
-        Retrying = 4,
-        /// It was rejected, or has used all its attempts.
-        Dead = 5,
-        Cancelled = 6,
-        /// A worker has acknowledged it.
-        Finished = 7,
-        /// Its expiry time passed before it was processed.
-        Expired = 8,
-        /// The group's filter excludes it, the group started or was moved after it, or the group has the
-        /// setting `unique` and another job with its key was waiting.
-        Skipped = 9,
-        /// It is not delivered again, but the partition no longer knows why.
-        Settled = 10,
-        /// Its producer's transaction is open.
-        Uncommitted = 11,
-        /// Retention or a trim has deleted it.
-        Deleted = 12,
-        /// There is no record at this position.
-        Unknown = 13,
-    }
-    impl State {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "STATE_UNSPECIFIED",
-                Self::Waiting => "STATE_WAITING",
-                Self::Delayed => "STATE_DELAYED",
-                Self::Running => "STATE_RUNNING",
-                Self::Retrying => "STATE_RETRYING",
-                Self::Dead => "STATE_DEAD",
-                Self::Cancelled => "STATE_CANCELLED",
-                Self::Finished => "STATE_FINISHED",
-                Self::Expired => "STATE_EXPIRED",
-                Self::Skipped => "STATE_SKIPPED",
-                Self::Settled => "STATE_SETTLED",
-                Self::Uncommitted => "STATE_UNCOMMITTED",
-                Self::Deleted => "STATE_DELETED",
-                Self::Unknown => "STATE_UNKNOWN",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
-                "STATE_WAITING" => Some(Self::Waiting),
-                "STATE_DELAYED" => Some(Self::Delayed),
-                "STATE_RUNNING" => Some(Self::Running),
-                "STATE_RETRYING" => Some(Self::Retrying),
-                "STATE_DEAD" => Some(Self::Dead),
-                "STATE_CANCELLED" => Some(Self::Cancelled),
-                "STATE_FINISHED" => Some(Self::Finished),
-                "STATE_EXPIRED" => Some(Self::Expired),
-                "STATE_SKIPPED" => Some(Self::Skipped),
-                "STATE_SETTLED" => Some(Self::Settled),
-                "STATE_UNCOMMITTED" => Some(Self::Uncommitted),
-                "STATE_DELETED" => Some(Self::Deleted),
-                "STATE_UNKNOWN" => Some(Self::Unknown),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RetryJobRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(int32, tag = "3")]
-    pub partition: i32,
-    #[prost(int64, tag = "4")]
-    pub offset: i64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RetryJobResponse {
-    /// The state that the job had. A waiting job is left unchanged.
-    #[prost(enumeration = "job::State", tag = "1")]
-    pub previous_state: i32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListQueuesRequest {
-    /// If set, only this group is listed.
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// Defaults to 1,000, which is also the maximum.
-    #[prost(int32, tag = "2")]
-    pub page_size: i32,
-    #[prost(string, tag = "3")]
-    pub page_token: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListQueuesResponse {
-    /// Ordered by name.
-    #[prost(message, repeated, tag = "1")]
-    pub queues: ::prost::alloc::vec::Vec<QueueOverview>,
-    #[prost(string, tag = "2")]
-    pub next_page_token: ::prost::alloc::string::String,
-}
-/// A queue group, in the topics that the caller may describe. The leaders keep the results of attempts
-/// in memory for an hour, so a restart removes a node's share of the rates.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct QueueOverview {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, repeated, tag = "2")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(enumeration = "queue_overview::State", tag = "3")]
-    pub state: i32,
-    /// All unsettled jobs. Besides the next four counts, it includes the jobs that wait for a
-    /// transaction or for their dead letter.
-    #[prost(int64, tag = "4")]
-    pub depth: i64,
-    /// The number of jobs in each Job.State.
-    #[prost(int64, tag = "5")]
-    pub waiting: i64,
-    #[prost(int64, tag = "6")]
-    pub delayed: i64,
-    #[prost(int64, tag = "7")]
-    pub running: i64,
-    #[prost(int64, tag = "8")]
-    pub retrying: i64,
-    /// The dead letters that were not replayed or purged. An upper bound if their topic is shared.
-    #[prost(int64, tag = "9")]
-    pub dead: i64,
-    /// The workers with a stream.
-    #[prost(int64, tag = "10")]
-    pub workers: i64,
-    /// The longest time for which an unsettled job has been due.
-    #[prost(message, optional, tag = "11")]
-    pub oldest_age: ::core::option::Option<::prost_types::Duration>,
-    /// Acknowledged and failed attempts, over the last 60 to 90 seconds.
-    #[prost(double, tag = "12")]
-    pub completed_per_minute: f64,
-    #[prost(double, tag = "13")]
-    pub failed_per_minute: f64,
-    /// The attempts that have failed since the last acknowledgement.
-    #[prost(int64, tag = "14")]
-    pub consecutive_failures: i64,
-    /// The first line of the latest failure's reason. Empty without `read` on its topic.
-    #[prost(string, tag = "15")]
-    pub last_error: ::prost::alloc::string::String,
-    /// Set while the group is paused. A time in the year 9999 means until it is resumed.
-    #[prost(message, optional, tag = "16")]
-    pub paused_until: ::core::option::Option<::prost_types::Timestamp>,
-    /// True if a leader did not report, so that the counts are lower bounds.
-    #[prost(bool, tag = "17")]
-    pub partial: bool,
-}
-/// Nested message and enum types in `QueueOverview`.
-pub mod queue_overview {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum State {
-        Unspecified = 0,
-        /// It has no workers, and none has requested jobs in the last 10 seconds.
-        Idle = 1,
-        Active = 2,
-        Paused = 3,
-        /// Its last three attempts have failed, or all attempts of the last hour.
-        Failing = 4,
-    }
-    impl State {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "STATE_UNSPECIFIED",
-                Self::Idle => "STATE_IDLE",
-                Self::Active => "STATE_ACTIVE",
-                Self::Paused => "STATE_PAUSED",
-                Self::Failing => "STATE_FAILING",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
-                "STATE_IDLE" => Some(Self::Idle),
-                "STATE_ACTIVE" => Some(Self::Active),
-                "STATE_PAUSED" => Some(Self::Paused),
-                "STATE_FAILING" => Some(Self::Failing),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteQueueRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// If true, the call succeeds although the group has workers or running jobs, or a deleted topic
-    /// has schedules.
-    #[prost(bool, tag = "2")]
-    pub force: bool,
-    /// If true, nothing is deleted, and the response describes what would be.
-    #[prost(bool, tag = "3")]
-    pub validate_only: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeleteQueueResponse {
-    #[prost(string, repeated, tag = "1")]
-    pub deleted_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The group's topics and dead-letter topics that remain, each with the reason.
-    #[prost(map = "string, string", tag = "2")]
-    pub kept_topics: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetJobRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(int32, tag = "3")]
-    pub partition: i32,
-    #[prost(int64, tag = "4")]
-    pub offset: i64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListJobsRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// If unset, all jobs are selected.
-    #[prost(message, optional, tag = "3")]
-    pub selector: ::core::option::Option<JobSelector>,
-    /// If empty, jobs in all states are listed.
-    #[prost(enumeration = "job::State", repeated, tag = "4")]
-    pub states: ::prost::alloc::vec::Vec<i32>,
-    /// Defaults to 100; at most 1,000.
-    #[prost(int32, tag = "5")]
-    pub page_size: i32,
-    #[prost(string, tag = "6")]
-    pub page_token: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListJobsResponse {
-    /// The jobs of each partition are in log order, also across pages.
-    #[prost(message, repeated, tag = "1")]
-    pub jobs: ::prost::alloc::vec::Vec<Job>,
-    /// Empty once all partitions have been searched.
-    #[prost(string, tag = "2")]
-    pub next_page_token: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RescheduleRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// Required.
-    #[prost(message, optional, tag = "3")]
-    pub selector: ::core::option::Option<JobSelector>,
-    /// Set one of `due` and `delay`, at most 366 days ahead. It replaces the producer's delivery time
-    /// and any backoff, but not the expiry time. A time in the past makes the jobs due now.
-    #[prost(message, optional, tag = "4")]
-    pub due: ::core::option::Option<::prost_types::Timestamp>,
-    #[prost(message, optional, tag = "5")]
-    pub delay: ::core::option::Option<::prost_types::Duration>,
-    /// If true, only count the jobs.
-    #[prost(bool, tag = "6")]
-    pub validate_only: bool,
-    #[prost(string, tag = "7")]
-    pub page_token: ::prost::alloc::string::String,
-    /// If true, leased jobs lose their leases and are rescheduled too, without using an attempt. As in
-    /// CancelRequest.
-    #[prost(bool, tag = "8")]
-    pub revoke_leases: bool,
-}
-/// The unsettled jobs that this call has matched.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RescheduleResponse {
-    #[prost(int64, tag = "1")]
-    pub rescheduled: i64,
-    /// Not changed, because a worker holds them.
-    #[prost(int64, tag = "2")]
-    pub leased: i64,
-    /// Empty once all partitions have been searched.
-    #[prost(string, tag = "3")]
-    pub next_page_token: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeadLetter {
-    /// The topic, partition and offset identify the original record.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(int32, tag = "2")]
-    pub partition: i32,
-    #[prost(int64, tag = "3")]
-    pub offset: i64,
-    #[prost(string, tag = "4")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(enumeration = "dead_letter::Cause", tag = "5")]
-    pub cause: i32,
-    #[prost(string, tag = "6")]
-    pub reason: ::prost::alloc::string::String,
-    #[prost(int32, tag = "7")]
-    pub delivery_count: i32,
-    #[prost(message, optional, tag = "8")]
-    pub first_delivery: ::core::option::Option<::prost_types::Timestamp>,
-    #[prost(message, optional, tag = "9")]
-    pub dead_lettered: ::core::option::Option<::prost_types::Timestamp>,
-    #[prost(string, tag = "10")]
-    pub trace_id: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "11")]
-    pub record: ::core::option::Option<Record>,
-    #[prost(message, optional, tag = "12")]
-    pub stored_in: ::core::option::Option<TopicPartition>,
-    #[prost(int64, tag = "13")]
-    pub stored_offset: i64,
-    /// The timestamp of the original record. Older nodes leave it unset.
-    #[prost(int64, optional, tag = "14")]
-    pub timestamp_ms: ::core::option::Option<i64>,
-    /// The delivery and expiry times of the original record. They are not set in `record`, and a
-    /// replay ignores them.
-    #[prost(int64, optional, tag = "15")]
-    pub deliver_at_ms: ::core::option::Option<i64>,
-    #[prost(int64, optional, tag = "16")]
-    pub expire_at_ms: ::core::option::Option<i64>,
-    /// The record's correlation-id header as text, even if `record` is unset. Empty if it has none.
-    #[prost(string, tag = "17")]
-    pub correlation_id: ::prost::alloc::string::String,
-    /// The schema_id of the original batch.
-    #[prost(int32, optional, tag = "18")]
-    pub schema_id: ::core::option::Option<i32>,
-    /// Settlement.stack of the last attempt. With `reason`, it has at most 1,024 bytes.
-    #[prost(string, tag = "19")]
-    pub stack: ::prost::alloc::string::String,
-}
-/// Nested message and enum types in `DeadLetter`.
-pub mod dead_letter {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Cause {
-        Unspecified = 0,
-        MaxDeliveries = 1,
-        Rejected = 2,
-        Expired = 3,
-        InvalidRecord = 4,
-    }
-    impl Cause {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "CAUSE_UNSPECIFIED",
-                Self::MaxDeliveries => "CAUSE_MAX_DELIVERIES",
-                Self::Rejected => "CAUSE_REJECTED",
-                Self::Expired => "CAUSE_EXPIRED",
-                Self::InvalidRecord => "CAUSE_INVALID_RECORD",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
-                "CAUSE_MAX_DELIVERIES" => Some(Self::MaxDeliveries),
-                "CAUSE_REJECTED" => Some(Self::Rejected),
-                "CAUSE_EXPIRED" => Some(Self::Expired),
-                "CAUSE_INVALID_RECORD" => Some(Self::InvalidRecord),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListDeadLettersRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(int32, tag = "3")]
-    pub page_size: i32,
-    #[prost(string, tag = "4")]
-    pub page_token: ::prost::alloc::string::String,
-    /// Optional filter, such as `cause=REJECTED reason~timeout age<1h correlation_id=trip-7`. From
-    /// release 0.4, `job=0@3` selects a partition and offset.
-    #[prost(string, tag = "5")]
-    pub filter: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListDeadLettersResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub dead_letters: ::prost::alloc::vec::Vec<DeadLetter>,
-    #[prost(string, tag = "2")]
-    pub next_page_token: ::prost::alloc::string::String,
-    #[prost(int64, tag = "3")]
-    pub total_count: i64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReplayDeadLettersRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub filter: ::prost::alloc::string::String,
-    /// Selects dead letters by DeadLetter.stored_offset instead of by filter.
-    #[prost(int64, repeated, tag = "4")]
-    pub stored_offsets: ::prost::alloc::vec::Vec<i64>,
-    #[prost(enumeration = "replay_dead_letters_request::Mode", tag = "5")]
-    pub mode: i32,
-    #[prost(int32, tag = "6")]
-    pub records_per_second: i32,
-    #[prost(bool, tag = "7")]
-    pub validate_only: bool,
-    /// If set, replaces records_per_second. Set that field to -1, so that an older node refuses the
-    /// request instead of ignoring the limit.
-    #[prost(message, optional, tag = "8")]
-    pub rate: ::core::option::Option<Rate>,
-}
-/// Nested message and enum types in `ReplayDeadLettersRequest`.
-pub mod replay_dead_letters_request {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Mode {
-        /// Same as MODE_REDELIVER.
-        Unspecified = 0,
-        /// Redeliver the record only to the group that dead-lettered it.
-        Redeliver = 1,
-        /// Append the record to the source topic, where every group receives it.
-        Republish = 2,
-    }
-    impl Mode {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "MODE_UNSPECIFIED",
-                Self::Redeliver => "MODE_REDELIVER",
-                Self::Republish => "MODE_REPUBLISH",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "MODE_UNSPECIFIED" => Some(Self::Unspecified),
-                "MODE_REDELIVER" => Some(Self::Redeliver),
-                "MODE_REPUBLISH" => Some(Self::Republish),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PurgeDeadLettersRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub filter: ::prost::alloc::string::String,
-    #[prost(int64, repeated, tag = "4")]
-    pub stored_offsets: ::prost::alloc::vec::Vec<i64>,
-    #[prost(bool, tag = "5")]
-    pub validate_only: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DeadLetterProgress {
-    #[prost(int64, tag = "1")]
-    pub matched: i64,
-    #[prost(int64, tag = "2")]
-    pub done: i64,
-    #[prost(int64, tag = "3")]
-    pub failed: i64,
-    #[prost(bool, tag = "4")]
-    pub finished: bool,
-    /// A breakdown of `failed` by cause.
-    #[prost(message, repeated, tag = "5")]
-    pub failures: ::prost::alloc::vec::Vec<dead_letter_progress::Failure>,
-}
-/// Nested message and enum types in `DeadLetterProgress`.
-pub mod dead_letter_progress {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Failure {
-        /// A human-readable description.
-        #[prost(string, tag = "1")]
-        pub cause: ::prost::alloc::string::String,
-        #[prost(int64, tag = "2")]
-        pub count: i64,
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StatsRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// If empty, all topics in which the group has state are included.
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct StatsResponse {
-    /// One entry for each partition of the topics, including partitions in which the group has no
-    /// state.
-    #[prost(message, repeated, tag = "1")]
-    pub partitions: ::prost::alloc::vec::Vec<stats_response::PartitionStats>,
-}
-/// Nested message and enum types in `StatsResponse`.
-pub mod stats_response {
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct PartitionStats {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(int32, tag = "2")]
-        pub partition: i32,
-        /// Set if the partition leader could not be queried. The remaining fields are then not valid.
-        #[prost(message, optional, tag = "3")]
-        pub error: ::core::option::Option<super::Error>,
-        /// Records that are ready for delivery, including those that have never been delivered.
-        #[prost(int64, tag = "4")]
-        pub available: i64,
-        /// Records that are leased to a worker.
-        #[prost(int64, tag = "5")]
-        pub acquired: i64,
-        /// Records that are waiting for their backoff or their deliver_at_ms time.
-        #[prost(int64, tag = "6")]
-        pub delayed: i64,
-        /// With ORDER_KEY, records that are waiting for an earlier record with the same key.
-        #[prost(int64, tag = "7")]
-        pub blocked: i64,
-        /// Records that have expired or failed and are not yet stored in the dead-letter topic.
-        #[prost(int64, tag = "8")]
-        pub archiving: i64,
-        /// The longest time for which an unsettled record has been due. Unset if all are settled.
-        #[prost(message, optional, tag = "9")]
-        pub oldest_age: ::core::option::Option<::prost_types::Duration>,
-        /// Records that the group keeps beyond the topic's retention time.
-        #[prost(int64, tag = "10")]
-        pub past_retention: i64,
-        /// Records that retention_bytes or a trim deleted before they were settled, since the group was
-        /// created.
-        #[prost(int64, tag = "11")]
-        pub dropped: i64,
-        /// Records that are part of an open transaction or follow its first record. Records of aborted
-        /// transactions are not counted in any field.
-        #[prost(int64, tag = "12")]
-        pub in_transaction: i64,
-        /// The oldest open transaction, if records of the group wait for it.
-        #[prost(string, tag = "13")]
-        pub transactional_id: ::prost::alloc::string::String,
-        /// Not a state: how many of the counted records the leader has not examined, so that they may be
-        /// in another state, aborted or excluded by the filter. The counts are exact if this is 0.
-        #[prost(int64, tag = "14")]
-        pub unscanned: i64,
-        /// Set while the group is paused. Available records are not delivered until then.
-        #[prost(message, optional, tag = "15")]
-        pub paused_until: ::core::option::Option<::prost_types::Timestamp>,
-        /// Set if the group has a canary share or canary workers, once a worker has used the leader.
-        #[prost(message, optional, tag = "16")]
-        pub stable: ::core::option::Option<SideStats>,
-        #[prost(message, optional, tag = "17")]
-        pub canary: ::core::option::Option<SideStats>,
-        /// Not a state: how many of the acquired records have a settlement in an open transaction.
-        #[prost(int64, tag = "18")]
-        pub pending_commit: i64,
-        /// The transaction of the first of these records.
-        #[prost(string, tag = "19")]
-        pub pending_transactional_id: ::prost::alloc::string::String,
-    }
-    /// The results of the stable or the canary workers. The counts restart when the canary share is
-    /// removed, the partition's leader changes or a seek reopens records.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct SideStats {
-        /// The number of workers with a stream.
-        #[prost(int64, tag = "1")]
-        pub workers: i64,
-        #[prost(int64, tag = "2")]
-        pub acknowledged: i64,
-        #[prost(int64, tag = "3")]
-        pub retried: i64,
-        #[prost(int64, tag = "4")]
-        pub rejected: i64,
-        #[prost(int64, tag = "5")]
-        pub released: i64,
-        #[prost(int64, tag = "6")]
-        pub lease_expired: i64,
-        /// The total time from delivery to settlement of the acknowledged records.
-        #[prost(message, optional, tag = "7")]
-        pub processing_time: ::core::option::Option<::prost_types::Duration>,
-    }
-}
-/// Generated client implementations.
-pub mod queue_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct QueueClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl QueueClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> QueueClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> QueueClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            QueueClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Streams records with credit-based flow control and accepts settlements on the same stream. Send
-        /// this call to the partition leader. Leases remain valid after the stream ends. If the group does
-        /// not exist, it is created with the default policy.
-        pub async fn receive(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::ReceiveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ReceiveResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/Receive",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Receive"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// Leases records with a long poll, for simple clients. Any node accepts this call and collects
-        /// records from the partition leaders. If the group does not exist, it is created with the default
-        /// policy.
-        ///
-        /// A lost response costs each of its records one delivery attempt: a retry does not return them,
-        /// and their leases expire. A record that reaches max_deliveries this way is dead-lettered
-        /// although no worker processed it. Keep max_records and lease_duration small, and avoid
-        /// cancelling the call.
-        ///
-        /// An empty response does not prove that the queue is empty. The node skips partitions without a
-        /// reachable leader, and fails only if it cannot query any. The response is also empty if the
-        /// client is throttled, the group is paused, or all remaining records are leased, delayed, or at
-        /// or after the first offset of an open transaction. Use Stats to check whether a queue is
-        /// drained.
-        pub async fn pull(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PullRequest>,
-        ) -> std::result::Result<tonic::Response<super::PullResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/Pull");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Pull"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Acknowledges, releases, retries or rejects leased records, or extends their leases. The status
-        /// is OK even if all settlements failed, so check every result.
-        pub async fn settle(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SettleRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/Settle");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Settle"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the dead letters of a group and topic.
-        pub async fn list_dead_letters(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListDeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListDeadLettersResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/ListDeadLetters",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListDeadLetters"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Redelivers or republishes dead letters, and streams the progress.
-        pub async fn replay_dead_letters(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ReplayDeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::DeadLetterProgress>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/ReplayDeadLetters",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "ReplayDeadLetters"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Permanently deletes dead letters, and streams the progress.
-        pub async fn purge_dead_letters(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PurgeDeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::DeadLetterProgress>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/PurgeDeadLetters",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "PurgeDeadLetters"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-        /// Returns the queue depth by record state and the age of the oldest record. Any node accepts this
-        /// call and queries the partition leaders.
-        pub async fn stats(
-            &mut self,
-            request: impl tonic::IntoRequest<super::StatsRequest>,
-        ) -> std::result::Result<tonic::Response<super::StatsResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/Stats");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Stats"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the state of the job at a position, without a scan. Requires feature level 16.
-        pub async fn get_job(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetJobRequest>,
-        ) -> std::result::Result<tonic::Response<super::Job>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/GetJob");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "GetJob"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists jobs with their states. Each call reads a bounded part of the topic, so a page may be
-        /// empty although there is a next one. Requires feature level 16.
-        pub async fn list_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/ListJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Changes the due time of jobs. Repeat the call with each next_page_token. Requires feature
-        /// level 16.
-        pub async fn reschedule(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RescheduleRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RescheduleResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/Reschedule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "Reschedule"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Runs a dead, retrying or delayed job now, only in this group. A dead job starts again at its
-        /// first attempt. Fails with INVALID_ARGUMENT for a job that is running or was settled otherwise,
-        /// so do not retry it after an unknown outcome. Requires feature level 17.
-        pub async fn retry_job(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RetryJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RetryJobResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/RetryJob",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "RetryJob"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists queue groups with their depth, rates and last error. It confirms no leadership, so the
-        /// counts may be slightly stale. Requires feature level 16.
-        pub async fn list_queues(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListQueuesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQueuesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/ListQueues",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListQueues"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a queue group. Also deletes the topic of the same name and its default dead-letter
-        /// topic, unless another group uses them. It is not idempotent, so do not retry it after an unknown
-        /// outcome. Requires feature level 16.
-        pub async fn delete_queue(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteQueueResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/DeleteQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "DeleteQueue"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
-        /// next_page_token, and add up the counts. After an error, retry with the same token. This call
-        /// and the following ones require feature level 15.
-        pub async fn cancel(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CancelRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/Cancel");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Cancel"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Creates a schedule, which produces with the caller's permissions. It is not idempotent without
-        /// `replace`, so do not retry it after an unknown outcome.
-        pub async fn create_schedule(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CreateScheduleRequest>,
-        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/CreateSchedule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "CreateSchedule"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the schedules of the topics that the caller may describe.
-        pub async fn list_schedules(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListSchedulesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSchedulesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/ListSchedules",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListSchedules"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Pauses or resumes a schedule.
-        pub async fn pause_schedule(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PauseScheduleRequest>,
-        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/PauseSchedule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "PauseSchedule"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Produces a schedule's record now, in addition to its regular times. It is not idempotent, so do
-        /// not retry it after an unknown outcome.
-        pub async fn run_schedule(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RunScheduleRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RunScheduleResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/RunSchedule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "RunSchedule"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a schedule. Its records remain. It is not idempotent, so do not retry it after an
-        /// unknown outcome.
-        pub async fn delete_schedule(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteScheduleRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteScheduleResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Queue/DeleteSchedule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Queue", "DeleteSchedule"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod queue_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with QueueServer.
-    #[async_trait]
-    pub trait Queue: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Receive method.
-        type ReceiveStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ReceiveResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Streams records with credit-based flow control and accepts settlements on the same stream. Send
-        /// this call to the partition leader. Leases remain valid after the stream ends. If the group does
-        /// not exist, it is created with the default policy.
-        async fn receive(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::ReceiveRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::ReceiveStream>, tonic::Status>;
-        /// Leases records with a long poll, for simple clients. Any node accepts this call and collects
-        /// records from the partition leaders. If the group does not exist, it is created with the default
-        /// policy.
-        ///
-        /// A lost response costs each of its records one delivery attempt: a retry does not return them,
-        /// and their leases expire. A record that reaches max_deliveries this way is dead-lettered
-        /// although no worker processed it. Keep max_records and lease_duration small, and avoid
-        /// cancelling the call.
-        ///
-        /// An empty response does not prove that the queue is empty. The node skips partitions without a
-        /// reachable leader, and fails only if it cannot query any. The response is also empty if the
-        /// client is throttled, the group is paused, or all remaining records are leased, delayed, or at
-        /// or after the first offset of an open transaction. Use Stats to check whether a queue is
-        /// drained.
-        async fn pull(
-            &self,
-            request: tonic::Request<super::PullRequest>,
-        ) -> std::result::Result<tonic::Response<super::PullResponse>, tonic::Status>;
-        /// Acknowledges, releases, retries or rejects leased records, or extends their leases. The status
-        /// is OK even if all settlements failed, so check every result.
-        async fn settle(
-            &self,
-            request: tonic::Request<super::SettleRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
-        /// Lists the dead letters of a group and topic.
-        async fn list_dead_letters(
-            &self,
-            request: tonic::Request<super::ListDeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListDeadLettersResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the ReplayDeadLetters method.
-        type ReplayDeadLettersStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::DeadLetterProgress, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Redelivers or republishes dead letters, and streams the progress.
-        async fn replay_dead_letters(
-            &self,
-            request: tonic::Request<super::ReplayDeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::ReplayDeadLettersStream>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the PurgeDeadLetters method.
-        type PurgeDeadLettersStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::DeadLetterProgress, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Permanently deletes dead letters, and streams the progress.
-        async fn purge_dead_letters(
-            &self,
-            request: tonic::Request<super::PurgeDeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::PurgeDeadLettersStream>,
-            tonic::Status,
-        >;
-        /// Returns the queue depth by record state and the age of the oldest record. Any node accepts this
-        /// call and queries the partition leaders.
-        async fn stats(
-            &self,
-            request: tonic::Request<super::StatsRequest>,
-        ) -> std::result::Result<tonic::Response<super::StatsResponse>, tonic::Status>;
-        /// Returns the state of the job at a position, without a scan. Requires feature level 16.
-        async fn get_job(
-            &self,
-            request: tonic::Request<super::GetJobRequest>,
-        ) -> std::result::Result<tonic::Response<super::Job>, tonic::Status>;
-        /// Lists jobs with their states. Each call reads a bounded part of the topic, so a page may be
-        /// empty although there is a next one. Requires feature level 16.
-        async fn list_jobs(
-            &self,
-            request: tonic::Request<super::ListJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListJobsResponse>,
-            tonic::Status,
-        >;
-        /// Changes the due time of jobs. Repeat the call with each next_page_token. Requires feature
-        /// level 16.
-        async fn reschedule(
-            &self,
-            request: tonic::Request<super::RescheduleRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RescheduleResponse>,
-            tonic::Status,
-        >;
-        /// Runs a dead, retrying or delayed job now, only in this group. A dead job starts again at its
-        /// first attempt. Fails with INVALID_ARGUMENT for a job that is running or was settled otherwise,
-        /// so do not retry it after an unknown outcome. Requires feature level 17.
-        async fn retry_job(
-            &self,
-            request: tonic::Request<super::RetryJobRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RetryJobResponse>,
-            tonic::Status,
-        >;
-        /// Lists queue groups with their depth, rates and last error. It confirms no leadership, so the
-        /// counts may be slightly stale. Requires feature level 16.
-        async fn list_queues(
-            &self,
-            request: tonic::Request<super::ListQueuesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQueuesResponse>,
-            tonic::Status,
-        >;
-        /// Deletes a queue group. Also deletes the topic of the same name and its default dead-letter
-        /// topic, unless another group uses them. It is not idempotent, so do not retry it after an unknown
-        /// outcome. Requires feature level 16.
-        async fn delete_queue(
-            &self,
-            request: tonic::Request<super::DeleteQueueRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteQueueResponse>,
-            tonic::Status,
-        >;
-        /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
-        /// next_page_token, and add up the counts. After an error, retry with the same token. This call
-        /// and the following ones require feature level 15.
-        async fn cancel(
-            &self,
-            request: tonic::Request<super::CancelRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelResponse>, tonic::Status>;
-        /// Creates a schedule, which produces with the caller's permissions. It is not idempotent without
-        /// `replace`, so do not retry it after an unknown outcome.
-        async fn create_schedule(
-            &self,
-            request: tonic::Request<super::CreateScheduleRequest>,
-        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
-        /// Lists the schedules of the topics that the caller may describe.
-        async fn list_schedules(
-            &self,
-            request: tonic::Request<super::ListSchedulesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSchedulesResponse>,
-            tonic::Status,
-        >;
-        /// Pauses or resumes a schedule.
-        async fn pause_schedule(
-            &self,
-            request: tonic::Request<super::PauseScheduleRequest>,
-        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
-        /// Produces a schedule's record now, in addition to its regular times. It is not idempotent, so do
-        /// not retry it after an unknown outcome.
-        async fn run_schedule(
-            &self,
-            request: tonic::Request<super::RunScheduleRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RunScheduleResponse>,
-            tonic::Status,
-        >;
-        /// Deletes a schedule. Its records remain. It is not idempotent, so do not retry it after an
-        /// unknown outcome.
-        async fn delete_schedule(
-            &self,
-            request: tonic::Request<super::DeleteScheduleRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteScheduleResponse>,
-            tonic::Status,
-        >;
-    }
-    #[derive(Debug)]
-    pub struct QueueServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> QueueServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueueServer<T>
-    where
-        T: Queue,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/flotilla.v1.Queue/Receive" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReceiveSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::StreamingService<super::ReceiveRequest>
-                    for ReceiveSvc<T> {
-                        type Response = super::ReceiveResponse;
-                        type ResponseStream = T::ReceiveStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ReceiveRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::receive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReceiveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/Pull" => {
-                    #[allow(non_camel_case_types)]
-                    struct PullSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::PullRequest>
-                    for PullSvc<T> {
-                        type Response = super::PullResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PullRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::pull(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PullSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/Settle" => {
-                    #[allow(non_camel_case_types)]
-                    struct SettleSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::SettleRequest>
-                    for SettleSvc<T> {
-                        type Response = super::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SettleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::settle(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SettleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/ListDeadLetters" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListDeadLettersSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::ListDeadLettersRequest>
-                    for ListDeadLettersSvc<T> {
-                        type Response = super::ListDeadLettersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListDeadLettersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::list_dead_letters(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListDeadLettersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/ReplayDeadLetters" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReplayDeadLettersSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::ServerStreamingService<
-                        super::ReplayDeadLettersRequest,
-                    > for ReplayDeadLettersSvc<T> {
-                        type Response = super::DeadLetterProgress;
-                        type ResponseStream = T::ReplayDeadLettersStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReplayDeadLettersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::replay_dead_letters(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReplayDeadLettersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/PurgeDeadLetters" => {
-                    #[allow(non_camel_case_types)]
-                    struct PurgeDeadLettersSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::ServerStreamingService<
-                        super::PurgeDeadLettersRequest,
-                    > for PurgeDeadLettersSvc<T> {
-                        type Response = super::DeadLetterProgress;
-                        type ResponseStream = T::PurgeDeadLettersStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PurgeDeadLettersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::purge_dead_letters(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PurgeDeadLettersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/Stats" => {
-                    #[allow(non_camel_case_types)]
-                    struct StatsSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::StatsRequest>
-                    for StatsSvc<T> {
-                        type Response = super::StatsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StatsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::stats(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StatsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/GetJob" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetJobSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::GetJobRequest>
-                    for GetJobSvc<T> {
-                        type Response = super::Job;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetJobRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::get_job(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetJobSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/ListJobs" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListJobsSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::ListJobsRequest>
-                    for ListJobsSvc<T> {
-                        type Response = super::ListJobsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListJobsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::list_jobs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListJobsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/Reschedule" => {
-                    #[allow(non_camel_case_types)]
-                    struct RescheduleSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::RescheduleRequest>
-                    for RescheduleSvc<T> {
-                        type Response = super::RescheduleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RescheduleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::reschedule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RescheduleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/RetryJob" => {
-                    #[allow(non_camel_case_types)]
-                    struct RetryJobSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::RetryJobRequest>
-                    for RetryJobSvc<T> {
-                        type Response = super::RetryJobResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RetryJobRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::retry_job(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RetryJobSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/ListQueues" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListQueuesSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::ListQueuesRequest>
-                    for ListQueuesSvc<T> {
-                        type Response = super::ListQueuesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListQueuesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::list_queues(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListQueuesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/DeleteQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::DeleteQueueRequest>
-                    for DeleteQueueSvc<T> {
-                        type Response = super::DeleteQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::delete_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/Cancel" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::CancelRequest>
-                    for CancelSvc<T> {
-                        type Response = super::CancelResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::cancel(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/CreateSchedule" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateScheduleSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::CreateScheduleRequest>
-                    for CreateScheduleSvc<T> {
-                        type Response = super::Schedule;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateScheduleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::create_schedule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateScheduleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/ListSchedules" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSchedulesSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::ListSchedulesRequest>
-                    for ListSchedulesSvc<T> {
-                        type Response = super::ListSchedulesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSchedulesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::list_schedules(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSchedulesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/PauseSchedule" => {
-                    #[allow(non_camel_case_types)]
-                    struct PauseScheduleSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::PauseScheduleRequest>
-                    for PauseScheduleSvc<T> {
-                        type Response = super::Schedule;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PauseScheduleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::pause_schedule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PauseScheduleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/RunSchedule" => {
-                    #[allow(non_camel_case_types)]
-                    struct RunScheduleSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::RunScheduleRequest>
-                    for RunScheduleSvc<T> {
-                        type Response = super::RunScheduleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RunScheduleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::run_schedule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RunScheduleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Queue/DeleteSchedule" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteScheduleSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::DeleteScheduleRequest>
-                    for DeleteScheduleSvc<T> {
-                        type Response = super::DeleteScheduleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteScheduleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::delete_schedule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteScheduleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for QueueServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "flotilla.v1.Queue";
-    impl<T> tonic::server::NamedService for QueueServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HeartbeatRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// GROUP_TYPE_QUEUE is reserved and fails with INVALID_ARGUMENT. Queue workers lease records and
-    /// have no assignment to maintain. They call Queue.Receive or Queue.Pull instead.
-    #[prost(enumeration = "GroupType", tag = "2")]
-    pub group_type: i32,
-    /// A UUID that the client generates once.
-    #[prost(string, tag = "3")]
-    pub member_id: ::prost::alloc::string::String,
-    /// The current member epoch, or 0 to join the group.
-    #[prost(int64, tag = "4")]
-    pub member_epoch: i64,
-    /// Enables static membership.
-    #[prost(string, optional, tag = "5")]
-    pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// Set when joining and whenever the subscription changes.
-    #[prost(message, optional, tag = "6")]
-    pub subscription: ::core::option::Option<heartbeat_request::Subscription>,
-    /// The partitions that the member owns. Set when joining, when they change, and to acknowledge a
-    /// revocation.
-    #[prost(message, optional, tag = "7")]
-    pub owned: ::core::option::Option<TopicPartitions>,
-    #[prost(enumeration = "heartbeat_request::Leave", optional, tag = "8")]
-    pub leave: ::core::option::Option<i32>,
-    #[prost(int32, tag = "9")]
-    pub max_wait_ms: i32,
-    /// Sequence number that increases with each heartbeat of a member. A heartbeat that arrives after
-    /// a later one receives no updates, because the client is no longer waiting for its response. Such a
-    /// join fails with a retriable error until the member is silent. 0 disables these checks.
-    #[prost(int64, tag = "10")]
-    pub heartbeat_number: i64,
-    /// Set in every heartbeat of a member that skips existing records. The coordinator then stores
-    /// start offsets and returns them as committed_offset: the end offset for a topic that the group
-    /// starts to consume, and the first offset for a partition or topic that was created after the
-    /// group. Older nodes ignore this field.
-    #[prost(bool, tag = "11")]
-    pub start_at_end: bool,
-    /// Set in every heartbeat of a client that applies Assignment.filter. A group with a filter rejects
-    /// other clients with UNSUPPORTED_VERSION.
-    #[prost(bool, tag = "12")]
-    pub supports_filter: bool,
-    /// The filter that a joining member requires. Requires supports_filter. It becomes the filter of a
-    /// group that has no members, offsets or filter. Otherwise, the join fails with INVALID_ARGUMENT
-    /// unless the group has the same filter. If unset, the member accepts the group's filter. Older
-    /// nodes ignore this field, so verify that the assignment has a filter.
-    #[prost(message, optional, tag = "13")]
-    pub filter: ::core::option::Option<Filter>,
-    /// If true, `filter` is used only if the group does not exist. A member that rejoins sets this and
-    /// sends the filter of its last assignment.
-    #[prost(bool, tag = "14")]
-    pub restore_filter: bool,
-}
-/// Nested message and enum types in `HeartbeatRequest`.
-pub mod heartbeat_request {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Subscription {
-        #[prost(string, repeated, tag = "1")]
-        pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-        #[prost(string, tag = "2")]
-        pub topic_regex: ::prost::alloc::string::String,
-        /// The assignment strategy: "uniform" (sticky) or "range".
-        #[prost(string, tag = "3")]
-        pub assignor: ::prost::alloc::string::String,
-        #[prost(string, tag = "4")]
-        pub rack_id: ::prost::alloc::string::String,
-        /// The requested rebalance timeout. Defaults to 30 seconds.
-        #[prost(message, optional, tag = "5")]
-        pub rebalance_timeout: ::core::option::Option<::prost_types::Duration>,
-        #[prost(string, tag = "6")]
-        pub client_id: ::prost::alloc::string::String,
-    }
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Leave {
-        Unspecified = 0,
-        Forever = 1,
-        /// For a static member that will rejoin. It keeps its partitions until its session expires.
-        Temporarily = 2,
-    }
-    impl Leave {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "LEAVE_UNSPECIFIED",
-                Self::Forever => "LEAVE_FOREVER",
-                Self::Temporarily => "LEAVE_TEMPORARILY",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "LEAVE_UNSPECIFIED" => Some(Self::Unspecified),
-                "LEAVE_FOREVER" => Some(Self::Forever),
-                "LEAVE_TEMPORARILY" => Some(Self::Temporarily),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HeartbeatResponse {
-    #[prost(int64, tag = "1")]
-    pub member_epoch: i64,
-    #[prost(message, optional, tag = "2")]
-    pub heartbeat_interval: ::core::option::Option<::prost_types::Duration>,
-    /// Unset if the assignment has not changed.
-    #[prost(message, optional, tag = "3")]
-    pub assignment: ::core::option::Option<Assignment>,
-    /// The coordinator removes a member if no heartbeat arrives for this long.
-    #[prost(message, optional, tag = "4")]
-    pub session_timeout: ::core::option::Option<::prost_types::Duration>,
-    /// How long the member may take to release revoked partitions: the requested timeout, capped at
-    /// the cluster's maximum. Older nodes leave it unset and allow 30 seconds.
-    #[prost(message, optional, tag = "5")]
-    pub rebalance_timeout: ::core::option::Option<::prost_types::Duration>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Assignment {
-    #[prost(int64, tag = "1")]
-    pub group_epoch: i64,
-    #[prost(message, repeated, tag = "2")]
-    pub entries: ::prost::alloc::vec::Vec<assignment::Entry>,
-    /// The group's filter, if any, as an expression. Send it with every fetch. When it changes, discard
-    /// prefetched records and continue from the current positions.
-    #[prost(message, optional, tag = "3")]
-    pub filter: ::core::option::Option<Filter>,
-}
-/// Nested message and enum types in `Assignment`.
-pub mod assignment {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Entry {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(int32, tag = "2")]
-        pub partition: i32,
-        /// An offset commit is valid if its epoch is between assignment_epoch and the current member
-        /// epoch, inclusive.
-        #[prost(int64, tag = "3")]
-        pub assignment_epoch: i64,
-        /// The partition leader. Saves a metadata request.
-        #[prost(message, optional, tag = "4")]
-        pub leader: ::core::option::Option<super::Leader>,
-        /// The committed offset, if any. Saves a FetchOffsets request.
-        #[prost(int64, optional, tag = "5")]
-        pub committed_offset: ::core::option::Option<i64>,
-        /// Send this ID with offset commits for the partition.
-        #[prost(string, tag = "6")]
-        pub topic_id: ::prost::alloc::string::String,
-        /// The leader epoch that was committed with the offset, if any. Send it as last_fetched_epoch in
-        /// the first fetch.
-        #[prost(int64, optional, tag = "7")]
-        pub committed_leader_epoch: ::core::option::Option<i64>,
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CommitOffsetsRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub member_id: ::prost::alloc::string::String,
-    #[prost(int64, tag = "3")]
-    pub member_epoch: i64,
-    #[prost(message, repeated, tag = "4")]
-    pub offsets: ::prost::alloc::vec::Vec<OffsetCommit>,
-    /// Sequence number that increases with each commit of a member. A delayed commit does not
-    /// overwrite an offset that a later commit of the same member has stored. 0 disables this check.
-    #[prost(int64, tag = "5")]
-    pub commit_number: i64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OffsetCommit {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(int32, tag = "2")]
-    pub partition: i32,
-    /// The offset of the next record to consume.
-    #[prost(int64, tag = "3")]
-    pub committed_offset: i64,
-    #[prost(int64, optional, tag = "4")]
-    pub committed_leader_epoch: ::core::option::Option<i64>,
-    #[prost(string, tag = "5")]
-    pub metadata: ::prost::alloc::string::String,
-    /// Binds the offset to this topic ID, so that it does not apply to a recreated topic.
-    #[prost(string, optional, tag = "6")]
-    pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CommitOffsetsResponse {
-    /// The partitions that failed. Empty if all offsets were committed.
-    #[prost(message, repeated, tag = "1")]
-    pub errors: ::prost::alloc::vec::Vec<PartitionError>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchOffsetsRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// The partitions to return. If empty, all partitions are returned.
-    #[prost(message, repeated, tag = "2")]
-    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
-    /// If true, a partition whose offset is pending in an open transaction fails with UNSTABLE_OFFSET_COMMIT.
-    #[prost(bool, tag = "3")]
-    pub require_stable: bool,
-    #[prost(int64, optional, tag = "4")]
-    pub member_epoch: ::core::option::Option<i64>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchOffsetsResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub offsets: ::prost::alloc::vec::Vec<OffsetCommit>,
-    #[prost(message, repeated, tag = "2")]
-    pub errors: ::prost::alloc::vec::Vec<PartitionError>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Group {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(enumeration = "GroupType", tag = "2")]
-    pub group_type: i32,
-    #[prost(enumeration = "group::State", tag = "3")]
-    pub state: i32,
-    #[prost(int64, tag = "4")]
-    pub group_epoch: i64,
-    #[prost(int64, tag = "5")]
-    pub assignment_epoch: i64,
-    #[prost(string, tag = "6")]
-    pub assignor: ::prost::alloc::string::String,
-    #[prost(int32, tag = "7")]
-    pub coordinator_node_id: i32,
-    #[prost(message, repeated, tag = "8")]
-    pub members: ::prost::alloc::vec::Vec<group::Member>,
-    #[prost(message, repeated, tag = "9")]
-    pub positions: ::prost::alloc::vec::Vec<group::Position>,
-    /// Set only for queue groups.
-    #[prost(message, optional, tag = "10")]
-    pub queue_policy: ::core::option::Option<QueuePolicy>,
-    #[prost(message, optional, tag = "11")]
-    pub paused_until: ::core::option::Option<::prost_types::Timestamp>,
-    /// The number of members. Also set by ListGroups.
-    #[prost(int32, tag = "12")]
-    pub member_count: i32,
-    /// The total lag of all positions. ListGroups sets it only if the filter refers to lag. Unset if
-    /// the lag of any position is unknown.
-    #[prost(int64, optional, tag = "13")]
-    pub lag: ::core::option::Option<i64>,
-    /// The topic patterns that members subscribe to. The coordinator resolves them.
-    #[prost(string, tag = "14")]
-    pub topic_regex: ::prost::alloc::string::String,
-    /// The topics that at least one member subscribes to.
-    #[prost(string, repeated, tag = "15")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Conflicting settings of a queue group. ListGroups omits differences between partitions, and on
-    /// older nodes it sets neither this field nor `queue_policy`.
-    #[prost(message, repeated, tag = "16")]
-    pub warnings: ::prost::alloc::vec::Vec<group::Warning>,
-    /// The group receives only the records that match. Responses contain it as an expression. With a
-    /// filter, lag is an upper bound. Not set by ListGroups.
-    #[prost(message, optional, tag = "17")]
-    pub filter: ::core::option::Option<Filter>,
-    /// Limits the deliveries of a queue group, across all its workers and partitions. Not set by
-    /// ListGroups.
-    #[prost(message, optional, tag = "18")]
-    pub max_rate: ::core::option::Option<Rate>,
-    /// The share of a queue group's records that its canary workers receive, from 0 to 100 in steps
-    /// of 0.01. Not set by ListGroups.
-    #[prost(double, optional, tag = "19")]
-    pub canary_percent: ::core::option::Option<f64>,
-    /// The header that holds a record's priority in a queue group, such as `header:priority`. Its
-    /// value is an integer: 9 or more is delivered first, and 0 or less last. Any other record has
-    /// priority 4. This field and the next two are not set by ListGroups.
-    #[prost(string, tag = "20")]
-    pub priority_by: ::prost::alloc::string::String,
-    /// `key` or `header:NAME`, which identifies a record's tenant. Within a priority, the tenant with
-    /// the fewest leased records is served first.
-    #[prost(string, tag = "21")]
-    pub fair_by: ::prost::alloc::string::String,
-    /// The limit on one tenant's leased records per partition, or 0 for none. Requires fair_by.
-    #[prost(int32, tag = "22")]
-    pub max_in_flight_per_tenant: i32,
-    /// Queue groups only: every setting that is set, by name, as text. Besides those above (filter,
-    /// max_rate, canary, priority_by, fair_by and max_in_flight_per_tenant), there are hold_retention,
-    /// dead_letters and close_uses_attempt from feature level 16.
-    #[prost(map = "string, string", tag = "23")]
-    pub queue_settings: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-}
-/// Nested message and enum types in `Group`.
-pub mod group {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Warning {
-        /// The topic whose settings are involved.
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        /// A human-readable description.
-        #[prost(string, tag = "2")]
-        pub message: ::prost::alloc::string::String,
-    }
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct Member {
-        #[prost(string, tag = "1")]
-        pub member_id: ::prost::alloc::string::String,
-        #[prost(string, tag = "2")]
-        pub instance_id: ::prost::alloc::string::String,
-        #[prost(string, tag = "3")]
-        pub client_id: ::prost::alloc::string::String,
-        #[prost(string, tag = "4")]
-        pub peer_address: ::prost::alloc::string::String,
-        #[prost(int64, tag = "5")]
-        pub member_epoch: i64,
-        #[prost(enumeration = "member::State", tag = "6")]
-        pub state: i32,
-        #[prost(message, repeated, tag = "7")]
-        pub assigned: ::prost::alloc::vec::Vec<super::TopicPartition>,
-        #[prost(message, repeated, tag = "8")]
-        pub target: ::prost::alloc::vec::Vec<super::TopicPartition>,
-        #[prost(message, optional, tag = "9")]
-        pub last_heartbeat: ::core::option::Option<::prost_types::Timestamp>,
-        #[prost(string, tag = "10")]
-        pub rack_id: ::prost::alloc::string::String,
-        /// The subscribed topics, with patterns resolved.
-        #[prost(string, repeated, tag = "11")]
-        pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-        #[prost(string, tag = "12")]
-        pub topic_regex: ::prost::alloc::string::String,
-    }
-    /// Nested message and enum types in `Member`.
-    pub mod member {
-        #[derive(
-            Clone,
-            Copy,
-            Debug,
-            PartialEq,
-            Eq,
-            Hash,
-            PartialOrd,
-            Ord,
-            ::prost::Enumeration
-        )]
-        #[repr(i32)]
-        pub enum State {
-            Unspecified = 0,
-            Stable = 1,
-            UnrevokedPartitions = 2,
-            UnreleasedPartitions = 3,
-        }
-        impl State {
-            /// String value of the enum field names used in the ProtoBuf definition.
-            ///
-            /// The values are not transformed in any way and thus are considered stable
-            /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-            pub fn as_str_name(&self) -> &'static str {
-                match self {
-                    Self::Unspecified => "STATE_UNSPECIFIED",
-                    Self::Stable => "STATE_STABLE",
-                    Self::UnrevokedPartitions => "STATE_UNREVOKED_PARTITIONS",
-                    Self::UnreleasedPartitions => "STATE_UNRELEASED_PARTITIONS",
-                }
-            }
-            /// Creates an enum from field names used in the ProtoBuf definition.
-            pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-                match value {
-                    "STATE_UNSPECIFIED" => Some(Self::Unspecified),
-                    "STATE_STABLE" => Some(Self::Stable),
-                    "STATE_UNREVOKED_PARTITIONS" => Some(Self::UnrevokedPartitions),
-                    "STATE_UNRELEASED_PARTITIONS" => Some(Self::UnreleasedPartitions),
-                    _ => None,
-                }
-            }
-        }
-    }
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Position {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(int32, tag = "2")]
-        pub partition: i32,
-        /// The committed offset, or -1 if there is none. For a queue group, the first unsettled offset.
-        #[prost(int64, tag = "3")]
-        pub committed_offset: i64,
-        /// The high watermark, or the last stable offset for read committed. -1 if the partition leader
-        /// is unavailable.
-        #[prost(int64, tag = "4")]
-        pub end_offset: i64,
-        /// The lag in records, or -1 if the partition leader is unavailable.
-        #[prost(int64, tag = "5")]
-        pub lag: i64,
-        /// The time since the first unconsumed record was appended.
-        #[prost(message, optional, tag = "6")]
-        pub time_lag: ::core::option::Option<::prost_types::Duration>,
-        #[prost(string, tag = "7")]
-        pub member_id: ::prost::alloc::string::String,
-        /// All records below this offset are settled.
-        #[prost(int64, tag = "8")]
-        pub start_offset: i64,
-        #[prost(int64, tag = "9")]
-        pub acquired: i64,
-        #[prost(int64, tag = "10")]
-        pub delayed: i64,
-        #[prost(int64, tag = "11")]
-        pub blocked_keys: i64,
-        #[prost(int64, tag = "12")]
-        pub dead_lettered: i64,
-    }
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum State {
-        Unspecified = 0,
-        Empty = 1,
-        Assigning = 2,
-        Reconciling = 3,
-        Stable = 4,
-        Dead = 5,
-    }
-    impl State {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "STATE_UNSPECIFIED",
-                Self::Empty => "STATE_EMPTY",
-                Self::Assigning => "STATE_ASSIGNING",
-                Self::Reconciling => "STATE_RECONCILING",
-                Self::Stable => "STATE_STABLE",
-                Self::Dead => "STATE_DEAD",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
-                "STATE_EMPTY" => Some(Self::Empty),
-                "STATE_ASSIGNING" => Some(Self::Assigning),
-                "STATE_RECONCILING" => Some(Self::Reconciling),
-                "STATE_STABLE" => Some(Self::Stable),
-                "STATE_DEAD" => Some(Self::Dead),
-                _ => None,
-            }
-        }
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListGroupsRequest {
-    #[prost(int32, tag = "1")]
-    pub page_size: i32,
-    #[prost(string, tag = "2")]
-    pub page_token: ::prost::alloc::string::String,
-    /// Optional filter, such as `state=STABLE lag>1000 topic=orders`. Lag also supports `>=`, `<`,
-    /// `<=` and `=`.
-    #[prost(string, tag = "3")]
-    pub filter: ::prost::alloc::string::String,
-    /// The group types to list. If empty, only consumer groups are listed, for compatibility with
-    /// older clients.
-    #[prost(enumeration = "GroupType", repeated, tag = "4")]
-    pub group_types: ::prost::alloc::vec::Vec<i32>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListGroupsResponse {
-    /// The groups, without members and positions.
-    #[prost(message, repeated, tag = "1")]
-    pub groups: ::prost::alloc::vec::Vec<Group>,
-    #[prost(string, tag = "2")]
-    pub next_page_token: ::prost::alloc::string::String,
-    /// Queue groups may be missing from this page, because a partition has no leader that responds.
-    #[prost(bool, tag = "3")]
-    pub partial: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct UpdateGroupRequest {
-    #[prost(message, optional, tag = "1")]
-    pub group: ::core::option::Option<Group>,
-    /// The field to update: queue_policy, paused_until or filter. An unset filter is removed. Setting a
-    /// filter with GROUP_TYPE_CONSUMER creates the group if it does not exist.
-    ///
-    /// For a queue group, any combination of queue_policy, filter, max_rate and canary_percent (from
-    /// feature level 7), and priority_by, fair_by and max_in_flight_per_tenant (from level 15). The
-    /// path queue_settings.NAME selects an entry of that map. A setting that is unset is removed.
-    #[prost(message, optional, tag = "2")]
-    pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// If true, delete the group even if it has members.
-    #[prost(bool, tag = "2")]
-    pub force: bool,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteGroupResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteOffsetsRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partitions whose offsets to delete. If empty, all partitions of the topic are included.
-    #[prost(int32, repeated, tag = "3")]
-    pub partitions: ::prost::alloc::vec::Vec<i32>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteOffsetsResponse {
-    /// The number of offsets that were deleted.
-    #[prost(int32, tag = "1")]
-    pub deleted: i32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SeekGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-    /// The partitions to reset. If empty, all partitions of the group are reset.
-    #[prost(message, repeated, tag = "2")]
-    pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
-    /// If true, return the planned changes without applying them.
-    #[prost(bool, tag = "9")]
-    pub validate_only: bool,
-    #[prost(oneof = "seek_group_request::To", tags = "3, 4, 5, 6, 7, 8")]
-    pub to: ::core::option::Option<seek_group_request::To>,
-}
-/// Nested message and enum types in `SeekGroupRequest`.
-pub mod seek_group_request {
-    #[derive(Clone, PartialEq, ::prost::Message)]
-    pub struct OffsetList {
-        #[prost(message, repeated, tag = "1")]
-        pub offsets: ::prost::alloc::vec::Vec<super::OffsetCommit>,
-    }
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum To {
-        #[prost(bool, tag = "3")]
-        Earliest(bool),
-        #[prost(bool, tag = "4")]
-        Latest(bool),
-        #[prost(message, tag = "5")]
-        Time(::prost_types::Timestamp),
-        #[prost(int64, tag = "6")]
-        ShiftBy(i64),
-        #[prost(string, tag = "7")]
-        LikeGroup(::prost::alloc::string::String),
-        #[prost(message, tag = "8")]
-        Offsets(OffsetList),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SeekGroupResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub moves: ::prost::alloc::vec::Vec<seek_group_response::Move>,
-    /// The partitions that were not reset.
-    #[prost(message, repeated, tag = "2")]
-    pub errors: ::prost::alloc::vec::Vec<PartitionError>,
-}
-/// Nested message and enum types in `SeekGroupResponse`.
-pub mod seek_group_response {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Move {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(int32, tag = "2")]
-        pub partition: i32,
-        /// The previous committed offset, or -1 if there was none.
-        #[prost(int64, tag = "3")]
-        pub from_offset: i64,
-        #[prost(int64, tag = "4")]
-        pub to_offset: i64,
-        /// The requested offset, if it was out of range. In that case to_offset is the nearest valid
-        /// offset.
-        #[prost(int64, optional, tag = "5")]
-        pub clamped_from: ::core::option::Option<i64>,
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ExplainGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ExplainGroupResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub findings: ::prost::alloc::vec::Vec<explain_group_response::Finding>,
-}
-/// Nested message and enum types in `ExplainGroupResponse`.
-pub mod explain_group_response {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Finding {
-        #[prost(string, tag = "1")]
-        pub topic: ::prost::alloc::string::String,
-        #[prost(int32, tag = "2")]
-        pub partition: i32,
-        /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
-        /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED, CANARY,
-        /// UNACKNOWLEDGED, MAX_BACKLOG, ARCHIVING, RESTORING, TENANT_LIMIT, TENANT_FAILING, ISOLATED,
-        /// LOG_ORDER, SCHEDULE_FAILING or FAILING.
-        #[prost(string, tag = "3")]
-        pub cause: ::prost::alloc::string::String,
-        /// A human-readable description that identifies the member, key hash, transactional ID or
-        /// offset.
-        #[prost(string, tag = "4")]
-        pub detail: ::prost::alloc::string::String,
-        #[prost(message, optional, tag = "5")]
-        pub since: ::core::option::Option<::prost_types::Timestamp>,
-    }
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum GroupType {
-    Unspecified = 0,
-    /// Each partition is assigned to one member, and progress is tracked by committed offsets.
-    Consumer = 1,
-    /// Workers share partitions and lease individual records.
-    Queue = 2,
-}
-impl GroupType {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "GROUP_TYPE_UNSPECIFIED",
-            Self::Consumer => "GROUP_TYPE_CONSUMER",
-            Self::Queue => "GROUP_TYPE_QUEUE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "GROUP_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
-            "GROUP_TYPE_CONSUMER" => Some(Self::Consumer),
-            "GROUP_TYPE_QUEUE" => Some(Self::Queue),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod groups_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
-    pub struct GroupsClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl GroupsClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> GroupsClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> GroupsClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            GroupsClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Joins a group (member_epoch 0), renews the session, acknowledges an assignment or leaves the
-        /// group. The server holds the call for up to max_wait_ms and responds immediately when the
-        /// assignment changes.
-        pub async fn heartbeat(
-            &mut self,
-            request: impl tonic::IntoRequest<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Groups/Heartbeat",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Groups", "Heartbeat"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Commits offsets for a group.
-        pub async fn commit_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CommitOffsetsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Groups/CommitOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Groups", "CommitOffsets"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns a group's committed offsets.
-        pub async fn fetch_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FetchOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FetchOffsetsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Groups/FetchOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Groups", "FetchOffsets"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists groups.
-        pub async fn list_groups(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Groups/ListGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Groups", "ListGroups"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns a group with its members and positions.
-        pub async fn get_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Groups/GetGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Groups", "GetGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Pauses or resumes a group, sets its filter, or sets the policy of a queue group. Pausing a queue
-        /// group requires feature level 5, and filters require feature level 6.
-        pub async fn update_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::UpdateGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Groups/UpdateGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Groups", "UpdateGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a group and its offsets.
-        pub async fn delete_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Groups/DeleteGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Groups", "DeleteGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a group's committed offsets for a topic. No member may be subscribed to the topic.
-        pub async fn delete_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteOffsetsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Groups/DeleteOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Groups", "DeleteOffsets"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Resets a group's committed offsets. The group may be active: the group epoch is incremented and
-        /// the members reload their positions.
-        ///
-        /// For a queue group, settles all records below the target. Unless the target is `latest` or a
-        /// non-negative `shift_by`, settled records from the target on are delivered again. Requires
-        /// feature level 5.
-        pub async fn seek_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SeekGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SeekGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Groups/SeekGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Groups", "SeekGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the reasons why a group is not making progress.
-        pub async fn explain_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ExplainGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/flotilla.v1.Groups/ExplainGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("flotilla.v1.Groups", "ExplainGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod groups_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
-    #[async_trait]
-    pub trait Groups: std::marker::Send + std::marker::Sync + 'static {
-        /// Joins a group (member_epoch 0), renews the session, acknowledges an assignment or leaves the
-        /// group. The server holds the call for up to max_wait_ms and responds immediately when the
-        /// assignment changes.
-        async fn heartbeat(
-            &self,
-            request: tonic::Request<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatResponse>,
-            tonic::Status,
-        >;
-        /// Commits offsets for a group.
-        async fn commit_offsets(
-            &self,
-            request: tonic::Request<super::CommitOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CommitOffsetsResponse>,
-            tonic::Status,
-        >;
-        /// Returns a group's committed offsets.
-        async fn fetch_offsets(
-            &self,
-            request: tonic::Request<super::FetchOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FetchOffsetsResponse>,
-            tonic::Status,
-        >;
-        /// Lists groups.
-        async fn list_groups(
-            &self,
-            request: tonic::Request<super::ListGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        >;
-        /// Returns a group with its members and positions.
-        async fn get_group(
-            &self,
-            request: tonic::Request<super::GetGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status>;
-        /// Pauses or resumes a group, sets its filter, or sets the policy of a queue group. Pausing a queue
-        /// group requires feature level 5, and filters require feature level 6.
-        async fn update_group(
-            &self,
-            request: tonic::Request<super::UpdateGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status>;
-        /// Deletes a group and its offsets.
-        async fn delete_group(
-            &self,
-            request: tonic::Request<super::DeleteGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteGroupResponse>,
-            tonic::Status,
-        >;
-        /// Deletes a group's committed offsets for a topic. No member may be subscribed to the topic.
-        async fn delete_offsets(
-            &self,
-            request: tonic::Request<super::DeleteOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteOffsetsResponse>,
-            tonic::Status,
-        >;
-        /// Resets a group's committed offsets. The group may be active: the group epoch is incremented and
-        /// the members reload their positions.
-        ///
-        /// For a queue group, settles all records below the target. Unless the target is `latest` or a
-        /// non-negative `shift_by`, settled records from the target on are delivered again. Requires
-        /// feature level 5.
-        async fn seek_group(
-            &self,
-            request: tonic::Request<super::SeekGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SeekGroupResponse>,
-            tonic::Status,
-        >;
-        /// Returns the reasons why a group is not making progress.
-        async fn explain_group(
-            &self,
-            request: tonic::Request<super::ExplainGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainGroupResponse>,
-            tonic::Status,
-        >;
-    }
-    #[derive(Debug)]
-    pub struct GroupsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> GroupsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for GroupsServer<T>
-    where
-        T: Groups,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/flotilla.v1.Groups/Heartbeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct HeartbeatSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::HeartbeatRequest>
-                    for HeartbeatSvc<T> {
-                        type Response = super::HeartbeatResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HeartbeatRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::heartbeat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HeartbeatSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Groups/CommitOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct CommitOffsetsSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::CommitOffsetsRequest>
-                    for CommitOffsetsSvc<T> {
-                        type Response = super::CommitOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CommitOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::commit_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CommitOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Groups/FetchOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchOffsetsSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::FetchOffsetsRequest>
-                    for FetchOffsetsSvc<T> {
-                        type Response = super::FetchOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::fetch_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Groups/ListGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListGroupsSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::ListGroupsRequest>
-                    for ListGroupsSvc<T> {
-                        type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::list_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListGroupsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Groups/GetGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::GetGroupRequest>
-                    for GetGroupSvc<T> {
-                        type Response = super::Group;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::get_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Groups/UpdateGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::UpdateGroupRequest>
-                    for UpdateGroupSvc<T> {
-                        type Response = super::Group;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::update_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Groups/DeleteGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::DeleteGroupRequest>
-                    for DeleteGroupSvc<T> {
-                        type Response = super::DeleteGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::delete_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Groups/DeleteOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteOffsetsSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::DeleteOffsetsRequest>
-                    for DeleteOffsetsSvc<T> {
-                        type Response = super::DeleteOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::delete_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Groups/SeekGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct SeekGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::SeekGroupRequest>
-                    for SeekGroupSvc<T> {
-                        type Response = super::SeekGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SeekGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::seek_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SeekGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/flotilla.v1.Groups/ExplainGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExplainGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::ExplainGroupRequest>
-                    for ExplainGroupSvc<T> {
-                        type Response = super::ExplainGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ExplainGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::explain_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExplainGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for GroupsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "flotilla.v1.Groups";
-    impl<T> tonic::server::NamedService for GroupsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -313,7 +313,7 @@ impl Position {
 }
 
 impl Plan {
-    pub(super) fn from_wire(wire: v1::SeekGroupResponse) -> Self {
+    pub(crate) fn from_wire(wire: v1::SeekGroupResponse) -> Self {
         let moved = |wire: v1::seek_group_response::Move| Move {
             topic: wire.topic,
             partition: partition(wire.partition),

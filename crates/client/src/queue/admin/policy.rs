@@ -1,7 +1,7 @@
 //! A queue group's policy, and how to set it.
 
 use super::settings::{QueueChanges, QueueSettings};
-use crate::admin::Admin;
+use crate::admin::{Admin, Change};
 use crate::call::{Repeat, anywhere};
 use crate::error::{Error, Result};
 use crate::groups::coordinator::groups;
@@ -11,7 +11,8 @@ use flotilla_proto::v1::queue_policy::{Backoff, Order};
 use flotilla_types::{Reason, limits};
 use std::time::Duration;
 
-/// The lease, retry, ordering and dead-letter settings of a queue group. Unset fields use the defaults.
+/// The lease, retry, ordering and dead-letter settings of a queue group. Unset fields have their defaults in
+/// a new group, and keep their values in an update.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QueuePolicy {
     /// The lease duration, unless the worker requests another: 100 ms to 12 h. Default 30 s.
@@ -50,7 +51,7 @@ pub struct QueueGroup {
 
 impl QueuePolicy {
     /// Refuses 0 where it stands for the default on the wire.
-    pub(super) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         let zeros = [
             ("lease_duration", self.lease_duration.is_some_and(|time| time.is_zero())),
             ("max_deliveries", self.max_deliveries == Some(0)),
@@ -65,7 +66,24 @@ impl QueuePolicy {
         }
     }
 
-    fn to_wire(&self) -> v1::QueuePolicy {
+    /// The API names of the fields that are set.
+    pub(crate) fn given_fields(&self) -> impl Iterator<Item = &'static str> {
+        let fields = [
+            ("lease_duration", self.lease_duration.is_some()),
+            ("max_deliveries", self.max_deliveries.is_some()),
+            ("max_in_flight", self.max_in_flight.is_some()),
+            ("order", self.order_by_key.is_some()),
+            ("backoff.initial", self.backoff_initial.is_some()),
+            ("backoff.max", self.backoff_max.is_some()),
+            ("backoff.multiplier", self.backoff_multiplier.is_some()),
+            ("backoff.jitter", self.backoff_jitter.is_some()),
+            ("dead_letter_topic", self.dead_letter_topic.is_some()),
+            ("dead_letter_copy_value", self.dead_letter_copy_value.is_some()),
+        ];
+        fields.into_iter().filter_map(|(name, is_set)| is_set.then_some(name))
+    }
+
+    pub(crate) fn to_wire(&self) -> v1::QueuePolicy {
         let count = |count: Option<u32>| count.map_or(0, |count| i32::try_from(count).unwrap_or(i32::MAX));
         let order = match self.order_by_key {
             None => Order::Unspecified,
@@ -120,7 +138,7 @@ pub struct QueueWarning {
 }
 
 impl QueueGroup {
-    fn with_settings(wire: v1::Group) -> Result<(Self, QueueSettings)> {
+    pub(crate) fn with_settings(wire: v1::Group) -> Result<(Self, QueueSettings)> {
         let settings = QueueSettings::of_group(&wire);
         Ok((Self::from_wire(wire)?, settings))
     }
@@ -180,7 +198,7 @@ impl Admin {
     }
 
     /// Creates a queue group for these topics, starting at the earliest retained record. Fails if the group
-    /// already exists.
+    /// has been declared. A group that a worker has created gets the given fields.
     pub async fn create_queue_group(
         &self,
         group: &str,
@@ -198,12 +216,16 @@ impl Admin {
         policy: &QueuePolicy,
         changes: &QueueChanges,
     ) -> Result<(QueueGroup, QueueSettings)> {
-        self.require_no_queue_group(group).await?;
-        self.update_queue_group_with(group, topics, policy, changes).await
+        if topics.is_empty() {
+            return Err(Error::invalid("topics is empty, expected at least one").with("field", "topics"));
+        }
+        let (name, topics, policy, settings) =
+            (group.to_owned(), topics.to_vec(), policy.clone(), changes.clone());
+        self.change_queue(&Change::CreateQueue { name, topics, policy, settings, topic: None }).await
     }
 
-    /// Replaces a queue group's entire policy, and creates the group in any of these topics that do not have
-    /// it. Workers keep their leases, and the [`QueueSettings`] are unchanged.
+    /// Changes the fields of a queue group's policy that are set, and creates the group in any of these topics that do
+    /// not have it. Workers keep their leases. [`Change::UpdateQueue`] also resets fields to their defaults.
     pub async fn update_queue_group(
         &self,
         group: &str,
@@ -221,52 +243,26 @@ impl Admin {
         policy: &QueuePolicy,
         changes: &QueueChanges,
     ) -> Result<(QueueGroup, QueueSettings)> {
-        policy.check()?;
-        let request = changes.to_request(v1::Group {
-            group_id: group.to_owned(),
-            group_type: v1::GroupType::Queue as i32,
+        let update = Change::UpdateQueue {
+            name: group.to_owned(),
             topics: topics.to_vec(),
-            queue_policy: Some(policy.to_wire()),
-            ..v1::Group::default()
-        });
-        self.send_queue_update(request).await
+            policy: policy.clone(),
+            reset: Vec::new(),
+            settings: changes.clone(),
+        };
+        match self.change_queue(&update).await {
+            Err(error) if error.reason() == Some(Reason::NotFound) && !topics.is_empty() => {}
+            result => return result,
+        }
+        match self.create_queue_group_with(group, topics, policy, changes).await {
+            Err(error) if error.reason() == Some(Reason::AlreadyExists) => self.change_queue(&update).await,
+            result => result,
+        }
     }
 
     /// Changes settings of an existing queue group, and returns all its settings. The policy is unchanged.
     pub async fn update_queue_settings(&self, group: &str, changes: &QueueChanges) -> Result<QueueSettings> {
-        // A request for the filter alone would also change a consumer group.
-        let (found, settings) = self.queue_group_with_settings(group).await?;
-        if changes.is_empty() {
-            return Ok(settings);
-        }
-        let group = v1::Group {
-            group_id: found.group_id,
-            group_type: v1::GroupType::Queue as i32,
-            ..v1::Group::default()
-        };
-        Ok(self.send_queue_update(changes.to_request(group)).await?.1)
-    }
-
-    async fn send_queue_update(
-        &self,
-        request: v1::UpdateGroupRequest,
-    ) -> Result<(QueueGroup, QueueSettings)> {
-        // The same policy again changes nothing.
-        let answer = anywhere(self.inner(), Repeat::IdempotentChange, |channel| {
-            let request = request.clone();
-            async move { groups(channel).update_group(request).await }
-        });
-        match answer.await {
-            // The mask is valid, so the node predates one of its fields.
-            Err(error) if error.metadata().get("field").is_some_and(|field| field == "update_mask") => {
-                let message = format!(
-                    "the node does not support this queue setting; upgrade the cluster ({})",
-                    error.message()
-                );
-                Err(Error::fatal(Reason::UnsupportedVersion, message))
-            }
-            result => QueueGroup::with_settings(result?),
-        }
+        Ok(self.update_queue_group_with(group, &[], &QueuePolicy::default(), changes).await?.1)
     }
 }
 
@@ -290,6 +286,7 @@ mod tests {
         };
         let absent = QueuePolicy { backoff_jitter: Some(limits::QUEUE_JITTER_DEFAULT), ..Default::default() };
         assert_eq!(QueuePolicy::from_wire(own.to_wire()), own);
+        assert_eq!((own.given_fields().count(), QueuePolicy::default().given_fields().count()), (10, 0));
         assert_eq!(QueuePolicy::from_wire(QueuePolicy::default().to_wire()), absent);
     }
 

@@ -2,13 +2,13 @@
 
 use super::policy::{QueueGroup, QueuePolicy};
 use super::settings::{QueueChanges, QueueSettings};
-use crate::admin::{Admin, NewTopic};
+use crate::admin::{Admin, Change, Confirm, NewTopic};
 use crate::call::{Repeat, anywhere};
-use crate::error::{Error, Result};
-use crate::groups::admin::SeekTo;
+use crate::error::Result;
 use crate::queue::wire::queue;
 use flotilla_proto::v1;
-use flotilla_types::{Reason, TimestampMs};
+use flotilla_types::TimestampMs;
+use flotilla_types::topic::TopicSettings;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -35,6 +35,12 @@ pub struct DeletedQueue {
     pub kept_topics: BTreeMap<String, String>,
 }
 
+impl DeletedQueue {
+    pub(crate) fn from_wire(wire: v1::DeleteQueueResponse) -> Self {
+        Self { deleted_topics: wire.deleted_topics, kept_topics: wire.kept_topics.into_iter().collect() }
+    }
+}
+
 impl Admin {
     /// Creates a queue, whose topic has the cluster's defaults. See [`Self::create_queue_with`].
     pub async fn create_queue(&self, name: &str, policy: &QueuePolicy) -> Result<QueueGroup> {
@@ -42,24 +48,16 @@ impl Admin {
     }
 
     /// Creates the topic unless it exists, and then a queue group of the same name. Fails with `ALREADY_EXISTS` if the
-    /// group exists. An interrupted call can be repeated.
+    /// group has been declared. A group that a worker has created gets the given fields.
     pub async fn create_queue_with(
         &self,
         topic: &NewTopic,
         policy: &QueuePolicy,
         changes: &QueueChanges,
     ) -> Result<(QueueGroup, QueueSettings)> {
-        let name = &topic.topic;
-        policy.check()?;
-        self.require_no_queue_group(name).await?;
-        // An existing topic does not require the permission to create it.
-        if self.topic(name).await.is_err() {
-            match self.create_topic(topic, false).await {
-                Err(error) if error.reason() != Some(Reason::AlreadyExists) => return Err(error),
-                _ => {}
-            }
-        }
-        self.update_queue_group_with(name, std::slice::from_ref(name), policy, changes).await
+        let (name, policy, settings) = (topic.topic.clone(), policy.clone(), changes.clone());
+        let topic = Some((topic.clone(), TopicSettings::default()));
+        self.change_queue(&Change::CreateQueue { name, topics: Vec::new(), policy, settings, topic }).await
     }
 
     /// Stops the deliveries for a duration, or else until [`Self::resume_queue`]. Running jobs continue. Returns the end
@@ -82,15 +80,15 @@ impl Admin {
     /// Skips all unsettled jobs, including delayed and retrying ones. The records, the dead letters and other groups are
     /// not affected. After an error, some partitions may have been purged.
     pub async fn purge_queue(&self, name: &str) -> Result<()> {
-        self.queue_group(name).await?;
-        match self.seek_group(name, &[], &SeekTo::Latest, false).await?.errors.into_iter().next() {
+        let changed = self.change(&Change::PurgeQueue { name: name.to_owned() }, Confirm::Nothing).await?;
+        match changed.seeked.into_iter().flat_map(|plan| plan.errors).next() {
             Some((topic, partition, error)) => Err(error.context(format!("{topic}/{partition}"))),
             None => Ok(()),
         }
     }
 
-    /// Deletes a queue group. Also deletes the topic of the same name and its default dead-letter topic, unless another
-    /// group uses them. Requires release 0.4.
+    /// Deletes a queue group. Also deletes the topic that was created for it and its default dead-letter topic, unless
+    /// another group uses them.
     pub async fn delete_queue(&self, name: &str, options: DeleteOptions) -> Result<DeletedQueue> {
         let DeleteOptions { force, dry_run } = options;
         let repeat = if dry_run { Repeat::Freely } else { Repeat::WhileNothingHappened };
@@ -100,20 +98,6 @@ impl Admin {
         })
         .await?;
         self.inner().metadata.refresh();
-        Ok(DeletedQueue {
-            deleted_topics: response.deleted_topics,
-            kept_topics: response.kept_topics.into_iter().collect(),
-        })
-    }
-
-    pub(super) async fn require_no_queue_group(&self, group: &str) -> Result<()> {
-        match self.queue_group(group).await {
-            Ok(_) => {
-                let message = format!("queue group {group} already exists");
-                Err(Error::fatal(Reason::AlreadyExists, message).with("resource", "queue group"))
-            }
-            Err(error) if error.reason() == Some(Reason::NotFound) => Ok(()),
-            Err(error) => Err(error),
-        }
+        Ok(DeletedQueue::from_wire(response))
     }
 }

@@ -50,7 +50,7 @@ impl ScheduleSpec {
         }
     }
 
-    fn to_wire(&self) -> v1::Schedule {
+    pub(crate) fn to_wire(&self) -> v1::Schedule {
         let Self { name, topic, recurrence, partition, key, value, headers, expire_after } = self.clone();
         let (cron, zone, every) = match recurrence {
             Recurrence::Every(interval) => (String::new(), String::new(), Some(duration_to_wire(interval))),
@@ -93,7 +93,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    fn from_wire(wire: v1::Schedule) -> Self {
+    pub(crate) fn from_wire(wire: v1::Schedule) -> Self {
         let time = |time| timestamp_from_wire("time", time).ok();
         let recurrence = match wire.every.and_then(|every| Duration::try_from(every).ok()) {
             Some(interval) => Recurrence::Every(interval),

@@ -2,7 +2,7 @@
 
 use flotilla_filter::Filter;
 use flotilla_proto::convert::log::filter_to_wire;
-use flotilla_proto::convert::queue::{rate_from_wire, rate_to_wire, selector_to_wire};
+use flotilla_proto::convert::queue::rate_from_wire;
 use flotilla_proto::v1;
 use flotilla_types::queue_settings::{InvalidSetting, Setting};
 use flotilla_types::{Rate, Selector, Share};
@@ -165,72 +165,40 @@ impl QueueChanges {
         fields.fold(Self { restored: settings.others, ..Self::default() }, Self::with)
     }
 
-    /// A request for these changes, and for the policy of `group` if it has one.
-    pub(super) fn to_request(&self, mut group: v1::Group) -> v1::UpdateGroupRequest {
-        let mut paths: Vec<String> = group.queue_policy.iter().map(|_| "queue_policy".to_owned()).collect();
-        paths.extend(self.changes.values().map(|change| write_change(&mut group, change)));
-        paths.extend(
-            self.restored.iter().map(|(name, text)| write_entry(&mut group, name, Some(text.clone()))),
-        );
-        v1::UpdateGroupRequest { group: Some(group), update_mask: Some(prost_types::FieldMask { paths }) }
+    /// An empty text removes a setting.
+    pub(crate) fn to_wire(&self) -> HashMap<String, String> {
+        let changes =
+            self.changes.iter().map(|(name, change)| ((*name).to_owned(), change.text().unwrap_or_default()));
+        changes.chain(self.restored.clone()).collect()
     }
-}
-
-/// Uses the setting's own field if it has one, because older nodes know only those. Returns the path for the update mask.
-fn write_change(group: &mut v1::Group, change: &Setting) -> String {
-    match change {
-        Setting::Filter(filter) => group.filter = filter.as_ref().map(filter_to_wire),
-        Setting::MaxRate(rate) => group.max_rate = rate.map(rate_to_wire),
-        Setting::Canary(share) => {
-            group.canary_percent = share.map(Share::percent);
-            return "canary_percent".to_owned();
-        }
-        Setting::PriorityBy(header) => group.priority_by = selector_to_wire(header.as_ref()),
-        Setting::FairBy(tenant) => group.fair_by = selector_to_wire(tenant.as_ref()),
-        // In the field, an invalid 0 would remove the limit.
-        Setting::MaxInFlightPerTenant(limit) if *limit != Some(0) => {
-            group.max_in_flight_per_tenant = i32::try_from(limit.unwrap_or(0)).unwrap_or(i32::MAX);
-        }
-        _ => return write_entry(group, change.name(), change.text()),
-    }
-    change.name().to_owned()
-}
-
-fn write_entry(group: &mut v1::Group, name: &str, text: Option<String>) -> String {
-    group.queue_settings.extend(text.map(|text| (name.to_owned(), text)));
-    format!("queue_settings.{name}")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn request(changes: &QueueChanges) -> (v1::Group, Vec<String>) {
-        let request = changes.to_request(v1::Group::default());
-        (request.group.unwrap(), request.update_mask.unwrap().paths)
-    }
-
     #[test]
-    fn settings_are_sent_in_the_oldest_form_and_are_restored() {
-        for (name, text, path) in [
-            ("filter", "key == \"a\"", "filter"),
-            ("max_rate", "50/s", "max_rate"),
-            ("canary", "5%", "canary_percent"),
-            ("priority_by", "header:p", "priority_by"),
-            ("fair_by", "key", "fair_by"),
-            ("max_in_flight_per_tenant", "3", "max_in_flight_per_tenant"),
-            ("hold_retention", "false", "queue_settings.hold_retention"),
+    fn settings_are_sent_as_text_and_are_restored() {
+        let group = v1::Group::default;
+        let rate = flotilla_proto::convert::queue::rate_to_wire("50/s".parse().unwrap());
+        for (name, text, mut reported) in [
+            ("filter", "key == \"a\"", v1::Group { filter: Some(filter_to_wire("key == \"a\"")), ..group() }),
+            ("max_rate", "50/s", v1::Group { max_rate: Some(rate), ..group() }),
+            ("canary", "5%", v1::Group { canary_percent: Some(5.0), ..group() }),
+            ("priority_by", "header:p", v1::Group { priority_by: "header:p".to_owned(), ..group() }),
+            ("fair_by", "key", v1::Group { fair_by: "key".to_owned(), ..group() }),
+            ("max_in_flight_per_tenant", "3", v1::Group { max_in_flight_per_tenant: 3, ..group() }),
+            ("hold_retention", "false", group()),
         ] {
-            let change = |value| request(&QueueChanges::default().set(name, value).unwrap());
-            assert_eq!(change(None), (v1::Group::default(), vec![path.to_owned()]));
-            let (mut group, paths) = change(Some(text));
-            assert_eq!(paths, [path]);
-            assert_eq!(QueueSettings::of_group(&group).get(name).as_deref(), Some(text));
+            let sent = |value| QueueChanges::default().set(name, value).unwrap().to_wire();
+            let entry = |text: &str| HashMap::from([(name.to_owned(), text.to_owned())]);
+            assert_eq!((sent(None), sent(Some(text))), (entry(""), entry(text)));
 
-            group.queue_settings.insert(name.to_owned(), text.to_owned());
-            let reported = QueueSettings::of_group(&group);
+            reported.queue_settings = entry(text);
+            let reported = QueueSettings::of_group(&reported);
+            assert_eq!(reported.get(name).as_deref(), Some(text));
             assert_eq!(reported.needs_update(), name != "filter");
-            assert_eq!(request(&QueueChanges::restoring(reported)), change(Some(text)));
+            assert_eq!(QueueChanges::restoring(reported).to_wire(), entry(text));
         }
     }
 
@@ -238,7 +206,6 @@ mod tests {
     fn a_setting_of_a_newer_node_is_restored() {
         let queue_settings = HashMap::from([("newer".to_owned(), "7".to_owned())]);
         let group = v1::Group { queue_settings, ..v1::Group::default() };
-        let changes = QueueChanges::restoring(QueueSettings::of_group(&group));
-        assert_eq!(request(&changes), (group, vec!["queue_settings.newer".to_owned()]));
+        assert_eq!(QueueChanges::restoring(QueueSettings::of_group(&group)).to_wire(), group.queue_settings);
     }
 }
