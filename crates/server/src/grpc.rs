@@ -12,6 +12,7 @@ mod archive;
 mod authentication;
 mod balancer;
 pub mod call;
+mod changes;
 pub mod cluster;
 mod cluster_id;
 mod consume;
@@ -47,6 +48,7 @@ use flotilla_broker::{Broker, Context};
 use flotilla_proto::FILE_DESCRIPTOR_SET;
 use flotilla_proto::convert::Invalid;
 use flotilla_proto::v1::admin_server::AdminServer;
+use flotilla_proto::v1::changes_server::ChangesServer;
 use flotilla_proto::v1::cluster_server::ClusterServer;
 use flotilla_proto::v1::groups_server::GroupsServer;
 use flotilla_proto::v1::log_server::LogServer;
@@ -126,6 +128,7 @@ pub fn routes(
         .add_service(limited!(LogServer::new(api.clone()), usize::MAX))
         .add_service(limited!(MessagingServer::new(api.clone()), usize::MAX))
         .add_service(limited!(AdminServer::new(api.clone()), usize::MAX))
+        .add_service(limited!(ChangesServer::new(api.clone()), usize::MAX))
         .add_service(limited!(ClusterServer::new(api.clone()), usize::MAX))
         .add_service(limited!(GroupsServer::new(api.clone()), usize::MAX))
         .add_service(limited!(QueueServer::new(api.clone()), usize::MAX))
@@ -160,6 +163,7 @@ pub async fn report_health(health: &HealthReporter, serving: bool) {
     let status = if serving { ServingStatus::Serving } else { ServingStatus::NotServing };
     for name in [
         "",
+        "flotilla.v1.Changes",
         "flotilla.v1.Log",
         "flotilla.v1.Messaging",
         "flotilla.v1.Groups",

@@ -3,7 +3,7 @@
 use crate::grpc::call::Changes;
 use crate::grpc::size;
 use crate::grpc::{Api, access, count};
-use flotilla_broker::admin::{self, Compacted, CreateTopic, ListTopics, Trim, UpdateTopic};
+use flotilla_broker::admin::{self, Compacted, CreateTopic, ListTopics, Trim, TrimFailed, UpdateTopic};
 use flotilla_broker::compaction::PartitionCompaction;
 use flotilla_broker::partitions::{PartitionState, Role};
 use flotilla_proto::convert::{self, Invalid, errors, timestamp_to_wire};
@@ -103,19 +103,8 @@ impl Admin for Api {
         &self,
         request: Request<v1::TrimTopicRequest>,
     ) -> Result<Response<v1::TrimTopicResponse>, Status> {
-        let (context, trims) = self.calls.accept("TrimTopic", request, |wire| {
-            wire.trims.into_iter().map(trim_from_wire).collect::<Result<Vec<Trim>, Invalid>>()
-        })?;
-        let work = async {
-            let warnings = Some(v1::Warnings { messages: self.broker.trim_warnings(&context, &trims).await });
-            let failed = self.broker.trim(&context, trims).await?;
-            let errors = failed.into_iter().map(|failed| v1::PartitionError {
-                topic: failed.topic.as_str().to_owned(),
-                partition: failed.partition.get() as i32,
-                error: Some(errors::to_wire(&failed.failure)),
-            });
-            Ok::<_, admin::Error>(v1::TrimTopicResponse { errors: errors.collect(), warnings })
-        };
+        let (context, trims) = self.calls.accept("TrimTopic", request, trims_from_wire)?;
+        let work = async { self.broker.trim(&context, trims).await.map(trimmed_to_wire) };
         self.calls.unary("TrimTopic", &context, Changes::State, work).await.map(size::fit_response)
     }
 
@@ -376,7 +365,7 @@ fn create_from_wire(wire: v1::CreateTopicRequest) -> Result<CreateTopic, Invalid
     })
 }
 
-fn update_from_wire(wire: v1::UpdateTopicRequest) -> Result<UpdateTopic, Invalid> {
+pub(super) fn update_from_wire(wire: v1::UpdateTopicRequest) -> Result<UpdateTopic, Invalid> {
     let topic = wire.topic.ok_or_else(|| Invalid::missing("topic"))?;
     Ok(UpdateTopic {
         name: convert::topic_name(&topic.topic)?,
@@ -389,6 +378,19 @@ fn update_from_wire(wire: v1::UpdateTopicRequest) -> Result<UpdateTopic, Invalid
         replication_factor: topic.replication_factor.max(0).unsigned_abs(),
         validate_only: wire.validate_only,
     })
+}
+
+pub(super) fn trims_from_wire(wire: v1::TrimTopicRequest) -> Result<Vec<Trim>, Invalid> {
+    wire.trims.into_iter().map(trim_from_wire).collect()
+}
+
+pub(super) fn trimmed_to_wire(failed: Vec<TrimFailed>) -> v1::TrimTopicResponse {
+    let errors = failed.into_iter().map(|failed| v1::PartitionError {
+        topic: failed.topic.as_str().to_owned(),
+        partition: failed.partition.get() as i32,
+        error: Some(errors::to_wire(&failed.failure)),
+    });
+    v1::TrimTopicResponse { errors: errors.collect(), warnings: None }
 }
 
 /// -1 keeps nothing.
@@ -428,7 +430,7 @@ fn compacted_to_wire(compacted: Compacted) -> v1::CompactionStatus {
     }
 }
 
-fn topic_to_wire(topic: admin::Topic) -> v1::Topic {
+pub(super) fn topic_to_wire(topic: admin::Topic) -> v1::Topic {
     v1::Topic {
         topic: topic.name.as_str().to_owned(),
         topic_id: if topic.id == TopicId(0) { String::new() } else { topic.id.to_wire() },

@@ -2,9 +2,9 @@
 
 pub(super) mod groups;
 mod jobs;
-mod overview;
+pub(super) mod overview;
 mod receive;
-mod schedules;
+pub(super) mod schedules;
 pub(super) mod wire;
 
 use super::transport::frames;

@@ -121,6 +121,14 @@ impl Shrink for v1::TrimTopicResponse {
     }
 }
 
+impl Shrink for v1::ChangeResponse {
+    fn shrink(&mut self) {
+        if let Some(v1::change_response::Result::Trimmed(trimmed)) = &mut self.result {
+            trimmed.shrink();
+        }
+    }
+}
+
 impl Shrink for v1::CompactTopicResponse {
     fn shrink(&mut self) {
         clear_messages(self.partitions.iter_mut().map(|partition| &mut partition.error));

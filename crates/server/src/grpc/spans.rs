@@ -40,6 +40,7 @@ pub(super) fn is_held(call: &str) -> bool {
 fn service(call: &str) -> &'static str {
     match call {
         "Produce" | "Fetch" | "Consume" | "ListOffsets" => "flotilla.v1.Log",
+        "Change" => "flotilla.v1.Changes",
         "Send" | "Read" | "Subscribe" => "flotilla.v1.Messaging",
         "Heartbeat" | "CommitOffsets" | "FetchOffsets" | "ListGroups" | "GetGroup" | "UpdateGroup"
         | "DeleteGroup" | "DeleteOffsets" | "SeekGroup" | "ExplainGroup" => "flotilla.v1.Groups",

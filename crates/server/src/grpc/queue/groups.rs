@@ -77,7 +77,10 @@ fn changes(group: &v1::Group, fields: &[String]) -> Result<Vec<Setting>, Invalid
         FAIRNESS => selector_from_wire("group.fair_by", &group.fair_by).map(Setting::FairBy),
         TENANT_LIMIT => count("group.max_in_flight_per_tenant", group.max_in_flight_per_tenant)
             .map(|limit: u32| Setting::MaxInFlightPerTenant((limit > 0).then_some(limit))),
-        path if path.starts_with(SETTING_PREFIX) => named_setting(group, &path[SETTING_PREFIX.len()..]),
+        path if path.starts_with(SETTING_PREFIX) => {
+            let name = &path[SETTING_PREFIX.len()..];
+            named_setting("group.queue_settings", name, group.queue_settings.get(name).map(String::as_str))
+        }
         other => {
             let other: String = other.chars().take(64).collect();
             let why = format!(
@@ -89,14 +92,17 @@ fn changes(group: &v1::Group, fields: &[String]) -> Result<Vec<Setting>, Invalid
     fields.into_iter().map(change).collect()
 }
 
-fn named_setting(group: &v1::Group, name: &str) -> Result<Setting, Invalid> {
-    const FIELD: &str = "group.queue_settings";
-    match Setting::parse(name, group.queue_settings.get(name).map(String::as_str)) {
+pub(in crate::grpc) fn named_setting(
+    field: &'static str,
+    name: &str,
+    text: Option<&str>,
+) -> Result<Setting, Invalid> {
+    match Setting::parse(name, text) {
         Ok(Setting::Filter(text)) => {
-            let filter = filter_from_wire(FIELD, text.as_ref().map(filter_to_wire))?;
+            let filter = filter_from_wire(field, text.as_ref().map(filter_to_wire))?;
             Ok(Setting::Filter(filter.map(|filter| filter.as_str().to_owned())))
         }
-        result => result.map_err(|error| Invalid::new(FIELD, format!("is invalid: {error}"))),
+        result => result.map_err(|error| Invalid::new(field, format!("is invalid: {error}"))),
     }
 }
 

@@ -55,7 +55,7 @@ fn to_wire(queue: QueueOverview, now: TimestampMs) -> v1::QueueOverview {
     }
 }
 
-pub(super) fn deleted_to_wire(queue: DeletedQueue) -> v1::DeleteQueueResponse {
+pub(in crate::grpc) fn deleted_to_wire(queue: DeletedQueue) -> v1::DeleteQueueResponse {
     v1::DeleteQueueResponse {
         deleted_topics: queue.deleted.iter().map(ToString::to_string).collect(),
         kept_topics: queue.kept.into_iter().map(|(topic, why)| (topic.to_string(), why)).collect(),

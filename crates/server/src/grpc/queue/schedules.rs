@@ -15,7 +15,15 @@ pub(super) struct Creation {
 }
 
 pub(super) fn creation(request: v1::CreateScheduleRequest) -> Result<Creation, Invalid> {
-    let wire = request.schedule.ok_or_else(|| Invalid::missing("schedule"))?;
+    Ok(Creation {
+        spec: spec(request.schedule)?,
+        validate_only: request.validate_only,
+        replace: request.replace,
+    })
+}
+
+pub(in crate::grpc) fn spec(wire: Option<v1::Schedule>) -> Result<ScheduleSpec, Invalid> {
+    let wire = wire.ok_or_else(|| Invalid::missing("schedule"))?;
     let recurrence = match wire.every {
         Some(_) if !wire.cron.is_empty() => {
             return Err(Invalid::new("schedule.every", "cannot be used with cron"));
@@ -28,7 +36,7 @@ pub(super) fn creation(request: v1::CreateScheduleRequest) -> Result<Creation, I
             Recurrence::Cron { expression: wire.cron, zone }
         }
     };
-    let spec = ScheduleSpec {
+    Ok(ScheduleSpec {
         name: wire.name,
         topic: convert::topic_name(&wire.topic)?,
         partition: wire.partition.map(convert::partition_id).transpose()?,
@@ -40,8 +48,7 @@ pub(super) fn creation(request: v1::CreateScheduleRequest) -> Result<Creation, I
             .expire_after
             .map(|after| duration_from_wire("schedule.expire_after", after))
             .transpose()?,
-    };
-    Ok(Creation { spec, validate_only: request.validate_only, replace: request.replace })
+    })
 }
 
 /// The topic, and the name after which the page starts.
@@ -63,7 +70,7 @@ pub(super) fn page(found: Vec<ScheduleInfo>) -> v1::ListSchedulesResponse {
     v1::ListSchedulesResponse { schedules, next_page_token }
 }
 
-pub(super) fn to_wire(schedule: ScheduleInfo) -> v1::Schedule {
+pub(in crate::grpc) fn to_wire(schedule: ScheduleInfo) -> v1::Schedule {
     let ScheduleSpec { name, topic, partition, recurrence, key, value, headers, expire_after } =
         schedule.spec;
     let (cron, zone, every) = match recurrence {

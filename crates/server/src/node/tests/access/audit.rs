@@ -21,6 +21,7 @@ async fn the_audit_log_marks_every_dry_run() {
     let mut expected = [
         ("Admin/CreateTopic", ONLY),
         ("Admin/UpdateTopic", ONLY),
+        ("Changes/Change", ONLY),
         ("Cluster/AddNode", SUFFIX),
         ("Cluster/DrainNode", SUFFIX),
         ("Cluster/FinishRestore", SUFFIX),

@@ -38,7 +38,7 @@ fn row(call: &'static str, request: impl Message, needs: &'static [Need], answer
 
 pub(super) fn table() -> Vec<Row> {
     let mut table: Vec<Row> =
-        [admin(), cluster(), groups(), log(), messaging(), queue(), schemas(), transactions()]
+        [admin(), changes(), cluster(), groups(), log(), messaging(), queue(), schemas(), transactions()]
             .into_iter()
             .flatten()
             .collect();
@@ -171,6 +171,13 @@ fn admin() -> Vec<Row> {
             Code::NotFound,
         ),
     ]
+}
+
+fn changes() -> Vec<Row> {
+    let delete =
+        v1::change_request::Change::DeleteGroup(v1::DeleteGroupRequest { group_id: no(), force: false });
+    let request = v1::ChangeRequest { change: Some(delete), confirm: None };
+    vec![row("Changes/Change", request, &[("delete", "group:no")], Code::NotFound)]
 }
 
 fn cluster() -> Vec<Row> {
