@@ -129,7 +129,7 @@ def test_quotas_are_changed_one_rate_at_a_time(secured: Nodes, tool: Tool) -> No
     tool(f"kafka-configs --alter --user {user} --delete-config producer_byte_rate")
     assert rates() == ["consumer_byte_rate=2048.0"]
     secured.cli(f"quota set {user} --produce 4KiB")
-    assert rates() == ["producer_byte_rate=4096.0"]
+    assert rates() == ["consumer_byte_rate=2048.0", "producer_byte_rate=4096.0"]
 
 
 @pytest.mark.parametrize(

@@ -184,6 +184,6 @@ def test_responses_report_the_throttle_time(secured: Nodes) -> None:
     assert any(event.throttle_time > 0 for event in events)
 
     events.clear()
-    secured.cli(f"quota set {topic} --fetch 100KiB")
+    secured.cli(f"quota set {topic} --fetch 100KiB --produce unlimited")
     assert [row.value for row in driver.consume(0, 1)] == [value]
     assert any(event.throttle_time > 0 for event in events)

@@ -26,8 +26,11 @@ async fn the_last_value_of_each_key_keeps_its_offset_through_passes_and_a_crash(
     let all = format!("{values}6:c=null;");
     compact_to(&cluster, &all).await;
     // An expired tombstone is kept while it is the partition's last record.
-    run(&cluster, "topic update prices --tombstone-retention 1ms", "");
+    run(&cluster, "topic update prices --tombstone-retention 1ms --yes", "");
     compact_to(&cluster, &all).await;
+
+    let trim = flotilla(&cluster, "topic trim prices --before -4 --yes", "");
+    assert!(trim.code == Some(2) && trim.errors.contains("is compacted"), "{trim:?}");
 
     // The partition now starts with a gap.
     cluster.node(1).kill();

@@ -1,6 +1,6 @@
 //! Topics that come, grow and begin anew while a group reads them.
 
-use flotilla_client::admin::{NewTopic, TopicUpdate};
+use flotilla_client::admin::{Change, Confirm, NewTopic, TopicUpdate};
 use flotilla_client::groups::State;
 use flotilla_client::{Client, GroupConsumer, GroupOptions, ProducerOptions, Record};
 use flotilla_testkit::{PROGRESS, until};
@@ -16,6 +16,12 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 async fn create(client: &Client, topic: &str, partitions: u32) {
     client.admin().create_topic(&NewTopic::new(topic, partitions, 3), false).await.expect("a new topic");
+}
+
+/// Deletes a topic with the offsets that groups have committed in it.
+async fn delete(client: &Client, topic: &str) {
+    let change = Change::DeleteTopic { topic: topic.to_owned() };
+    client.admin().change(&change, Confirm::Everything).await.expect("the topic exists");
 }
 
 /// Appends values to a partition; each is one record.
@@ -68,7 +74,7 @@ async fn a_topic_that_is_made_again_begins_at_its_beginning() {
     consumer.commit().await.expect("stored");
 
     // With a member that reads.
-    client.admin().delete_topic("orders").await.expect("it was there");
+    delete(&client, "orders").await;
     create(&client, "orders", 1).await;
     append(&client, "orders", 0, 100..110).await;
     expect(&mut consumer, records("orders", 0, 0, 100..110)).await;
@@ -79,7 +85,7 @@ async fn a_topic_that_is_made_again_begins_at_its_beginning() {
     consumer.close().await.expect("leaves");
 
     // While the group has no members.
-    client.admin().delete_topic("orders").await.expect("it was there");
+    delete(&client, "orders").await;
     create(&client, "orders", 1).await;
     append(&client, "orders", 0, 200..205).await;
     let mut consumer = client.group(GROUP).topics(["orders"]).start().expect("valid");
@@ -106,7 +112,7 @@ async fn no_commit_waits_for_a_deleted_topic() {
         };
         let mut consumer = client.group(case).topics([case]).options(options).start().unwrap();
         expect(&mut consumer, records(case, 0, 0, 0..1)).await;
-        client.admin().delete_topic(case).await.unwrap();
+        delete(&client, case).await;
         until("the revocation", async || consumer.state() == State::Reconciling).await;
         let commit = async {
             match case {
@@ -167,7 +173,7 @@ async fn partitions_and_topics_that_come_later_are_read() {
     println!("figure: a new topic was read {:?} after it came", Duration::from_nanos(machine_time() - begun));
 
     // What goes is not asked for any more; what is left is read on.
-    client.admin().delete_topic("orders-2").await.expect("it was there");
+    delete(&client, "orders-2").await;
     append(&client, "orders-1", 1, 30..40).await;
     expect(&mut consumer, records("orders-1", 1, 0, 30..40)).await;
     consumer.handle().subscribe(["bills-1"]).expect("valid");

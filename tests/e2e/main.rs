@@ -7,6 +7,7 @@ mod admin;
 mod archive;
 mod balance;
 mod catch_up;
+mod changes;
 mod client_defaults;
 mod clocks;
 mod command_table;

@@ -138,7 +138,10 @@ async fn settings_belong_to_the_group_and_a_worker_restores_them() {
         ("kafka", "--set hold_retention=false --set dead_letters=false"),
     ] {
         run(&format!("queue create t -g {group} --route eu")).succeeded();
-        let before = run(&format!("queue update -g {group} {setting} -o jsonl")).succeeded().out;
+        let updated = run(&format!("queue update -g {group} {setting} -o json")).result();
+        let described = run(&format!("queue describe -g {group} -o jsonl"));
+        assert_eq!(described.json(), updated);
+        let before = described.out;
         assert!(before.contains("route("), "{before}");
         let mut worker = client.queue(group).topics(["t"]).start().unwrap();
         worker.receive().await.unwrap().ack().await.unwrap();

@@ -39,8 +39,7 @@ const COMMANDS: [(&str, &str, &[&str]); 2] = [
 ];
 
 /// Opposite flags that are a usage error.
-const CONFLICTS: [&str; 5] = [
-    "topic update t --label a=b --unset labels",
+const CONFLICTS: [&str; 4] = [
     "group update g --pause 1m --resume",
     "queue update -g g --route a --unset filter",
     "queue update -g g --set dead_letters=true --unset dead-letters",
@@ -63,8 +62,8 @@ async fn opposite_flags_cause_a_warning_or_a_usage_error() {
             let both = update(format!("--{setting} --unset {flag},{flag}"));
             let set = update(format!("--{setting}"));
             let unset = update(format!("--unset {flag}"));
-            assert_eq!(both.json(), set.json(), "{command} --{flag}");
-            assert_ne!(both.json(), unset.json(), "{command} --{flag}");
+            assert_eq!(both.result(), set.result(), "{command} --{flag}");
+            assert_ne!(both.result(), unset.result(), "{command} --{flag}");
             let warning = format!("warning: --{flag} takes precedence over --unset {flag}, which is ignored");
             assert_eq!(both.errors.matches(warning.as_str()).count(), 1, "{both:?}");
             for alone in [set, unset] {
@@ -72,9 +71,14 @@ async fn opposite_flags_cause_a_warning_or_a_usage_error() {
             }
         }
     }
-    for (flags, is_labelled) in [("--label team=billing", true), ("--unset labels", false)] {
+    for (flags, labels) in [
+        ("--label a=1 --label b=2", r#"{"a":"1","b":"2"}"#),
+        ("--label c=3 --unset labels.a", r#"{"b":"2","c":"3"}"#),
+        ("--label d=4 --unset labels", r#"{"d":"4"}"#),
+        ("--unset labels", "{}"),
+    ] {
         let updated = flotilla(&cluster, &format!("topic update t {flags} -o json"), "");
-        assert_eq!(updated.json().to_string().contains("billing"), is_labelled, "{updated:?}");
+        assert_eq!(updated.json()["labels"].to_string(), labels, "{updated:?}");
     }
     for line in CONFLICTS {
         let ended = flotilla(&cluster, line, "");

@@ -34,6 +34,13 @@ impl Ended {
         serde_json::from_str(&self.out).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
+    /// Like [`Self::json`], without the effects of a change.
+    pub fn result(&self) -> Value {
+        let mut result = self.json();
+        result.as_object_mut().expect("an object").remove("effects");
+        result
+    }
+
     /// Why a command failed that was asked for JSON: the reason, and its exit code.
     pub fn refused(&self) -> (String, i64) {
         assert_ne!(self.code, Some(0), "{self:?}");

@@ -6,12 +6,13 @@ mod kafka_dump;
 pub mod password;
 
 use crate::args::OutputArgument;
-use crate::exit::{Failed, is_not_found};
+use crate::confirm::{ChangeArgs, EFFECT};
+use crate::exit::Failed;
 use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, Subcommand};
-use flotilla_client::admin::AccessRule;
+use flotilla_client::admin::Change;
 use flotilla_input::access::{principals, remaining, review};
 use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect, Verdict};
 use flotilla_types::{Permission, ResourcePattern};
@@ -43,6 +44,8 @@ pub enum Command {
         /// Remove the operations from the deny ACL instead
         #[arg(long)]
         deny: bool,
+        #[command(flatten)]
+        options: ChangeArgs,
     },
     /// List ACLs
     List {
@@ -83,7 +86,7 @@ pub enum Command {
         #[arg(long)]
         remove: bool,
         #[command(flatten)]
-        output: OutputArgument,
+        options: ChangeArgs,
     },
     /// Manage the passwords of Kafka clients
     #[command(subcommand)]
@@ -105,7 +108,7 @@ pub struct NewAcl {
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
-    output: OutputArgument,
+    options: ChangeArgs,
 }
 
 const DENY_EXAMPLES: &str = "Examples:
@@ -171,22 +174,23 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Password(command) => password::run(session, command).await,
         Command::Grant(new) => add(session, new, Effect::Allow).await,
         Command::Deny(new) => add(session, new, Effect::Deny).await,
-        Command::Revoke { principal, operations, resource, deny } => {
+        Command::Revoke { principal, operations, resource, deny, options } => {
             let effect = if deny { Effect::Deny } else { Effect::Allow };
-            revoke(session, Acl { principal, resource, effect, operations }).await
+            revoke(session, Acl { principal, resource, effect, operations }, options).await
         }
         Command::Review { upgrade, output } => {
             let printer = output.printer(&FINDING)?;
             printer.list(findings(session, upgrade).await?)
         }
-        Command::Import { file, remove, output } => {
-            let printer = output.printer(&RULE)?;
+        Command::Import { file, remove, options } => {
+            let printer = options.output.printer(&RULE)?;
             let acls = import::read(&file)?;
             let rows: Vec<Value> = acls.iter().map(row).collect();
             let changes = if remove { AclChanges::removing(acls) } else { AclChanges::adding(acls) };
             let admin = session.client().await?.admin();
-            warnings::of_unreachable(&admin.change_acls(&changes).await?);
-            printer.list(rows)?;
+            let changed = options.apply(&admin, &Change::Acls(changes.clone())).await?;
+            warnings::of_unreachable(&changed.unreached_nodes);
+            printer.changed_list(rows, &changed.effects)?;
             checks::added(&admin, &changes.add).await;
             Ok(())
         }
@@ -224,63 +228,51 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
 }
 
 async fn add(session: &Session, new: NewAcl, effect: Effect) -> Result<(), Failed> {
-    let NewAcl { principal, operations, resource, replace, output } = new;
-    let printer = output.printer(&RULE)?;
+    let NewAcl { principal, operations, resource, replace, options } = new;
+    let printer = options.output.printer(&RULE)?;
     checks::reject_token(&principal)?;
     let admin = session.client().await?.admin();
     let acl = Acl { principal, resource, effect, operations };
     let before = checks::acls_before_change(&admin).await;
     let kept = before.iter().find(|existing| !replace && existing.key() == acl.key());
-    let mut result = kept.map_or(operations, |kept| kept.operations.and(operations));
-    match AccessRule::try_from(acl.clone()) {
-        // Older nodes have only this call.
-        Ok(rule) if !replace => result = result.and(admin.grant(&rule).await?.operations.into()),
-        _ => {
-            let others = AclOperations::ALL.without(operations);
-            let remove = if replace && !others.is_empty() { vec![acl.with(others)] } else { Vec::new() };
-            warnings::of_unreachable(
-                &admin.change_acls(&AclChanges { remove, add: vec![acl.clone()] }).await?,
-            );
-        }
-    }
-    printer.one(row(&acl.with(result)))?;
+    let others = AclOperations::ALL.without(operations);
+    let remove = if replace && !others.is_empty() { vec![acl.with(others)] } else { Vec::new() };
+    let changed = options.apply(&admin, &Change::Acls(AclChanges { remove, add: vec![acl.clone()] })).await?;
+    warnings::of_unreachable(&changed.unreached_nodes);
+    let result = kept.map_or(operations, |kept| kept.operations.and(operations));
+    printer.changed(row(&acl.with(result)), &changed.effects)?;
     warnings::warn_all(remaining::after_grant(&before, &acl));
     checks::added(&admin, &[acl]).await;
     Ok(())
 }
 
-async fn revoke(session: &Session, acl: Acl) -> Result<(), Failed> {
-    let admin = session.client().await?.admin();
-    let before = checks::acls_before_change(&admin).await;
+async fn revoke(session: &Session, acl: Acl, options: ChangeArgs) -> Result<(), Failed> {
+    let (printer, admin) = (options.output.printer(&EFFECT)?, session.client().await?.admin());
+    let before = admin.acls(None).await?.acls;
     // An ACL that was granted to a token by mistake can be removed.
     if before.iter().all(|existing| existing.principal != acl.principal) {
         checks::reject_token(&acl.principal)?;
     }
-    let result = if let Ok(rule) = AccessRule::try_from(acl.clone()) {
-        admin.revoke(&rule).await
-    } else if admin.acls(Some(&acl.principal)).await?.acls.iter().any(|existing| existing.key() == acl.key())
-    {
-        admin.change_acls(&AclChanges::removing(vec![acl.with(acl.operations.with_similar())])).await
-    } else {
-        let kind = if acl.effect == Effect::Deny { "deny ACL" } else { "ACL" };
-        return Err(Failed::NotFound(format!("{} has no {kind} for {}", acl.principal, acl.resource)));
-    };
-    if result.as_ref().err().is_none_or(is_not_found) {
-        warnings::warn_all(remaining::after_revoke(&before, &acl));
-        if result.is_err() {
-            if before.iter().any(|other| other.key() == (acl.principal.as_str(), &acl.resource, Effect::Deny))
-            {
-                warnings::warn("to remove the deny ACL for this resource, add --deny");
-            }
-            checks::principal(&admin, &acl.principal).await;
+    let exists =
+        |effect| before.iter().any(|other| other.key() == (acl.principal.as_str(), &acl.resource, effect));
+    let change = Change::Acls(AclChanges::removing(vec![acl.with(acl.operations.with_similar())]));
+    let changed = if exists(acl.effect) { Some(options.apply(&admin, &change).await?) } else { None };
+    warnings::warn_all(remaining::after_revoke(&before, &acl));
+    if changed.is_none() {
+        if exists(Effect::Deny) {
+            warnings::warn("to remove the deny ACL for this resource, add --deny");
         }
-        if acl.effect == Effect::Allow {
-            checks::dead_letter_access(&admin, &before, &acl).await;
-            checks::anonymous_access(&admin).await;
-        }
+        checks::principal(&admin, &acl.principal).await;
     }
-    warnings::of_unreachable(&result?);
-    Ok(())
+    if acl.effect == Effect::Allow {
+        checks::dead_letter_access(&admin, &before, &acl).await;
+        checks::anonymous_access(&admin).await;
+    }
+    let kind = if acl.effect == Effect::Deny { "deny ACL" } else { "ACL" };
+    let changed = changed
+        .ok_or_else(|| Failed::NotFound(format!("{} has no {kind} for {}", acl.principal, acl.resource)))?;
+    warnings::of_unreachable(&changed.unreached_nodes);
+    printer.effects(&changed.effects)
 }
 
 async fn findings(session: &Session, only_losses: bool) -> Result<Vec<Value>, Failed> {

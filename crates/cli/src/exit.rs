@@ -111,6 +111,11 @@ impl From<flotilla_client::TransactionError> for Failed {
 }
 
 impl Failed {
+    /// The response to a change lacks its result.
+    pub(crate) fn no_result() -> Self {
+        Self::Other("invalid response: the result of the change is missing".to_owned())
+    }
+
     /// The exit code.
     pub fn code(&self) -> u8 {
         let code = match self {
@@ -227,6 +232,9 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
     }
     let is_about = |what: &str| metadata.get("resource").is_some_and(|found| found == what);
     match reason {
+        _ if metadata.contains_key(flotilla_types::effect::UNCONFIRMED) => {
+            Some("run the command again, or pass --yes to confirm any effect")
+        }
         _ if metadata.contains_key("advertised_by") => Some(
             "clients connect to each node at its advertised address, not only to --endpoints; behind a forwarded port or a load balancer, add --forward; `flotilla cluster nodes` shows the addresses and which nodes are online",
         ),

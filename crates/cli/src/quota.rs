@@ -2,19 +2,21 @@
 
 use crate::access::checks;
 use crate::args::OutputArgument;
+use crate::confirm::{ChangeArgs, EFFECT};
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use flotilla_client::admin::Change;
 use flotilla_input::access::remaining;
 use flotilla_input::quota::{self, Limit};
-use flotilla_types::quota::{QuotaEntity, QuotaLimits};
+use flotilla_types::quota::{QuotaChange, QuotaEntity, QuotaLimits};
 use serde_json::{Value, json};
 
 /// `flotilla quota`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Set rate limits, which apply per node. Omitted limits are unlimited, or inherited with --client-id
+    /// Set rate limits, which apply per node. Omitted limits keep their values, and are inherited in a new quota
     #[command(after_help = SET_EXAMPLES)]
     Set {
         #[command(flatten)]
@@ -22,7 +24,7 @@ pub enum Command {
         #[command(flatten)]
         limits: Limits,
         #[command(flatten)]
-        output: OutputArgument,
+        options: ChangeArgs,
     },
     /// List quotas
     List {
@@ -33,13 +35,15 @@ pub enum Command {
     Remove {
         #[command(flatten)]
         entity: Entity,
+        #[command(flatten)]
+        options: ChangeArgs,
     },
 }
 
 const SET_EXAMPLES: &str = "Examples:
   flotilla quota set billing --produce 10MiB --fetch 50MiB
   flotilla quota set '*' --requests 1000
-  flotilla quota set reports --fetch 5MiB --produce inherit --requests inherit
+  flotilla quota set reports --produce unlimited --requests inherit
   flotilla quota set --client-id backfill --produce 1MiB";
 
 /// The clients that a quota applies to.
@@ -117,42 +121,43 @@ fn row(entity: &QuotaEntity, limits: QuotaLimits) -> Value {
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
-        Command::Set { entity, limits, output } => {
-            let (printer, entity) = (output.printer(&QUOTA)?, QuotaEntity::from(entity));
+        Command::Set { entity, limits, options } => {
+            let (printer, entity) = (options.output.printer(&QUOTA)?, QuotaEntity::from(entity));
             reject_tokens(&entity)?;
-            let limits = quota::limits(&entity, [limits.produce, limits.fetch, limits.requests]);
+            let given = [limits.produce, limits.fetch, limits.requests];
+            let (limits, kept) = (quota::limits(&entity, given), given.map(|limit| limit.is_none()));
+            let change = QuotaChange { entity: entity.clone(), limits, kept };
             let admin = session.client().await?.admin();
             let before = checks::before_change("overlapping quotas", admin.quota_entries()).await;
-            admin.set_quota_entry(&entity, limits).await?;
+            let stored = before.iter().find(|(other, _)| *other == entity).map(|(_, limits)| *limits);
+            let limits = change.apply(stored.unwrap_or_default());
+            let changed = options.apply(&admin, &Change::Quota(change)).await?;
             crate::warnings::warn_all(remaining::after_quota_change(&before, &entity, limits));
             if !entity.principal.is_empty() {
                 checks::principal(&admin, &entity.principal).await;
                 checks::anonymous_access(&admin).await;
             }
-            printer.one(row(&entity, limits))
+            printer.changed(row(&entity, limits), &changed.effects)
         }
         Command::List { output } => {
             let printer = output.printer(&QUOTA)?;
             let quotas = session.client().await?.admin().quota_entries().await?;
             printer.list(quotas.iter().map(|(entity, limits)| row(entity, *limits)).collect())
         }
-        Command::Remove { entity } => {
-            let (admin, entity) = (session.client().await?.admin(), QuotaEntity::from(entity));
+        Command::Remove { entity, options } => {
+            let (printer, entity) = (options.output.printer(&EFFECT)?, QuotaEntity::from(entity));
+            let (admin, none) = (session.client().await?.admin(), QuotaLimits::default());
             let before = admin.quota_entries().await?;
-            let exists = before.iter().any(|(other, _)| *other == entity);
-            if exists {
-                admin.set_quota_entry(&entity, QuotaLimits::default()).await?;
-            } else {
-                reject_tokens(&entity)?;
+            let warn = || crate::warnings::warn_all(remaining::after_quota_change(&before, &entity, none));
+            if before.iter().any(|(other, _)| *other == entity) {
+                let changed = options
+                    .apply(&admin, &Change::Quota(QuotaChange::replacing(entity.clone(), none)))
+                    .await?;
+                warn();
+                return printer.effects(&changed.effects);
             }
-            crate::warnings::warn_all(remaining::after_quota_change(
-                &before,
-                &entity,
-                QuotaLimits::default(),
-            ));
-            if exists {
-                return Ok(());
-            }
+            reject_tokens(&entity)?;
+            warn();
             if entity.principal.is_empty() {
                 return Err(Failed::NotFound(format!("no quota is set for {entity}")));
             }

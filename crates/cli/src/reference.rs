@@ -26,6 +26,18 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
         &["topic describe --partitions", "cluster partitions", "cluster transfer-leader"],
     ),
     ("Partition offsets", &crate::topics::OFFSETS, &["topic offsets"]),
+    (
+        "Effect",
+        &crate::confirm::EFFECT,
+        &[
+            "topic delete",
+            "group delete",
+            "group delete-offsets",
+            "schedule delete",
+            "access revoke",
+            "quota remove",
+        ],
+    ),
     ("Trim result", &crate::topics::TRIMMED, &["topic trim"]),
     (
         "Compaction status",
@@ -212,6 +224,12 @@ fn overview(root: &Command, groups: &[&Command]) -> Vec<String> {
         arguments(root.get_arguments().filter(|argument| argument.is_global_set())),
         "## Environment variables".to_owned(),
         table(&["Variable", "Description"], VARIABLES.iter().map(|(name, text)| vec![code(name), inline(text)])),
+        "## Changes".to_owned(),
+        "A command that changes a topic, queue, group, schedule, ACL or quota prints its effects: what it deletes, and the \
+         protections that it ends. They are on stderr, or in JSON and YAML in the field `effects` of the first item, with \
+         [these fields](cli/topic.md#effect). `--dry-run` only prints them. Deletions of data, seeks, and changes with an \
+         effect beyond what they name prompt for confirmation. Without a terminal, they exit with 2 unless you pass `--yes`."
+            .to_owned(),
         "## Exit codes".to_owned(),
         table(&["Code", "Meaning"], exit::codes().iter().map(|(number, text)| vec![code(number), inline(text)])),
         "## Output formats".to_owned(),

@@ -2,12 +2,14 @@
 
 use crate::args::{OutputArgument, duration, non_blank, pair, partition_number};
 use crate::completion;
+use crate::confirm::{ChangeArgs, EFFECT};
 use crate::existence::require_topics;
 use crate::exit::Failed;
 use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
 use clap::{ArgGroup, Args, Subcommand};
 use flotilla_client::Header;
+use flotilla_client::admin::Change;
 use flotilla_client::queue::admin::{Recurrence, Schedule, ScheduleSpec};
 use flotilla_types::{PartitionId, duration as durations};
 use serde_json::{Value, json};
@@ -39,6 +41,8 @@ pub enum Command {
         /// Schedule name
         #[arg(add = completion::schedules())]
         name: String,
+        #[command(flatten)]
+        options: ChangeArgs,
     },
 }
 
@@ -83,11 +87,8 @@ pub struct CreateArguments {
     /// Replace the definition of an existing schedule. It keeps its pause, and its next time unless the rule changes
     #[arg(long)]
     replace: bool,
-    /// Validate the schedule and print its next times without creating it
-    #[arg(long)]
-    dry_run: bool,
     #[command(flatten)]
-    output: OutputArgument,
+    options: ChangeArgs,
 }
 
 /// The arguments of a command for one schedule.
@@ -136,13 +137,14 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     let admin = async || Ok::<_, Failed>(session.client().await?.admin());
     match command {
         Command::Create(arguments) => {
-            let (printer, dry_run) = (arguments.output.printer(&SCHEDULE)?, arguments.dry_run);
-            let schedule = if arguments.replace {
-                admin().await?.replace_schedule(&spec(arguments), dry_run).await?
-            } else {
-                admin().await?.create_schedule(&spec(arguments), dry_run).await?
-            };
-            printer.one(row(&schedule))
+            let (options, replace) = (arguments.options, arguments.replace);
+            let (printer, admin, spec) =
+                (options.output.printer(&SCHEDULE)?, admin().await?, spec(arguments));
+            if !replace {
+                return printer.changed(row(&admin.create_schedule(&spec, options.dry_run).await?), &[]);
+            }
+            let changed = options.apply(&admin, &Change::PutSchedule { spec, kept: Vec::new() }).await?;
+            printer.changed(row(&changed.schedule.ok_or_else(Failed::no_result)?), &changed.effects)
         }
         Command::List { topic, output } => {
             let (printer, admin) = (output.printer(&SCHEDULE)?, admin().await?);
@@ -161,7 +163,10 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let (partition, offset) = admin().await?.run_schedule(&name).await?;
             printer.one(json!({ "partition": partition, "offset": offset }))
         }
-        Command::Delete { name } => Ok(admin().await?.delete_schedule(&name).await?),
+        Command::Delete { name, options } => {
+            let printer = options.output.printer(&EFFECT)?;
+            printer.effects(&options.apply(&admin().await?, &Change::DeleteSchedule { name }).await?.effects)
+        }
     }
 }
 

@@ -5,20 +5,20 @@ mod settings;
 
 use crate::archive::restore;
 use crate::args::{OutputArgument, pair, partition_count, replication_factor};
-use crate::confirm::{confirm, confirm_unchanged, outdated};
-use crate::exit::{Failed, is_not_found};
+use crate::confirm::{ChangeArgs, EFFECT, or_missing};
+use crate::exit::Failed;
 use crate::move_progress;
-use crate::output::{Column, Output, Printer, Shape};
+use crate::output::{Column, Output, Shape};
 use crate::partitions::{PARTITION, described_rows, remote_note};
 use crate::schema::default_message;
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, Subcommand};
-use flotilla_client::admin::{MoveScope, Topic, TopicDescription};
+use flotilla_client::admin::{Change, MoveScope, Topic, TopicDescription};
 use flotilla_client::{Admin, Isolation, NewTopic, OffsetQuery, TopicUpdate};
 use flotilla_types::plural::counted;
 use flotilla_types::position::Point;
-use flotilla_types::topic::{SETTINGS, TopicSettings};
+use flotilla_types::topic::SETTINGS;
 use flotilla_types::{Offset, PartitionId};
 use serde_json::{Value, json};
 use settings::Settings;
@@ -54,12 +54,11 @@ pub enum Command {
         /// Topic name
         #[arg(add = crate::completion::topics())]
         topic: String,
-        /// Do not prompt for confirmation
-        #[arg(long)]
-        yes: bool,
         /// Do not fail if the topic does not exist
         #[arg(long)]
         if_exists: bool,
+        #[command(flatten)]
+        options: ChangeArgs,
     },
     /// Show the start and end offsets of each partition, or look up offsets by time
     Offsets {
@@ -77,20 +76,15 @@ pub enum Command {
         /// Topic name
         #[arg(add = crate::completion::topics())]
         topic: String,
-        /// First offset to keep: end, N, +N (N records after the start), -N (N records before the end) or @TIME
+        /// First offset to keep: end, N, +N (N records after the start), -N (N records before the end, unless the
+        /// topic is compacted) or @TIME
         #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
         before: String,
         /// Trim only these partitions (comma-separated)
         #[arg(short = 'p', long = "partition", value_delimiter = ',', value_name = "N")]
         partitions: Vec<u32>,
-        /// Do not prompt for confirmation
-        #[arg(long)]
-        yes: bool,
-        /// Print the new start offsets without deleting records
-        #[arg(long)]
-        dry_run: bool,
         #[command(flatten)]
-        output: OutputArgument,
+        options: ChangeArgs,
     },
     /// Start the compaction of a compacted topic now
     Compact(compaction::Arguments),
@@ -141,16 +135,13 @@ pub struct UpdateArguments {
     no_wait: bool,
     #[command(flatten)]
     settings: Settings,
-    /// Label to set. Can be repeated. The given labels replace all existing labels
+    /// Label to set. Can be repeated. Other labels are kept, unless you add --unset labels
     #[arg(long = "label", value_parser = pair, value_name = "KEY=VALUE")]
     labels: Vec<(String, String)>,
     #[arg(long, value_delimiter = ',', value_name = "SETTING", help = settings::unset_help(), add = settings::names())]
     unset: Vec<String>,
-    /// Validate the request without updating the topic
-    #[arg(long)]
-    dry_run: bool,
     #[command(flatten)]
-    output: OutputArgument,
+    options: ChangeArgs,
 }
 
 pub(crate) const TOPIC: Shape = Shape { what: "a topic", columns: &TOPIC_COLUMNS };
@@ -254,32 +245,25 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Restore(arguments) => restore::topic(session, arguments).await,
         Command::Create(arguments) => create(session, arguments).await,
         Command::Update(arguments) => update(session, arguments).await,
-        Command::Delete { topic, yes, if_exists } => {
-            let admin = session.client().await?.admin();
-            let action = format!("delete topic {topic} and all of its records");
-            let id = || async { admin.topic(&topic).await.map(|found| found.topic_id) };
-            confirm_unchanged(&action, yes, &format!("a new topic {topic} was created"), id).await?;
-            match admin.delete_topic(&topic).await {
-                Err(error) if if_exists && is_not_found(&error) => Ok(()),
-                ended => Ok(ended?),
-            }
+        Command::Delete { topic, if_exists, options } => {
+            let (printer, admin) = (options.output.printer(&EFFECT)?, session.client().await?.admin());
+            printer.effects(
+                &or_missing(options.apply(&admin, &Change::DeleteTopic { topic }).await, if_exists)?.effects,
+            )
         }
         Command::Offsets { topic, at, output } => offsets(session, output, &topic, at.as_deref()).await,
-        Command::Trim { topic, before, partitions, yes, dry_run, output } => {
-            let printer = output.printer(&TRIMMED)?;
-            let admin = session.client().await?.admin();
-            let topic_id = if yes || dry_run { None } else { Some(admin.topic(&topic).await?.topic_id) };
+        Command::Trim { topic, before, partitions, options } => {
+            let (printer, admin) = (options.output.printer(&TRIMMED)?, session.client().await?.admin());
             let trims = trims(session, &admin, &topic, &before, &partitions).await?;
-            warnings::of_trim(&admin, &topic).await;
-            if !dry_run {
-                confirm(&format!("delete the records of {topic} before {before}"), yes)?;
-            }
-            if let Some(id) = topic_id
-                && admin.topic(&topic).await?.topic_id != id
-            {
-                return Err(outdated(&format!("topic {topic} was deleted and recreated")));
-            }
-            trim(&admin, printer, &topic, &trims, dry_run).await
+            let changed =
+                options.apply(&admin, &Change::Trim { topic: topic.clone(), before: trims.clone() }).await?;
+            let failed = changed.trim_errors;
+            let rows = trims.iter().map(|(partition, before)| {
+                let error = failed.iter().find(|(p, _)| p == partition).map(|(_, error)| error.to_string());
+                json!({ "topic": topic, "partition": partition, "before_offset": before, "error": error })
+            });
+            printer.changed_list(rows.collect(), &changed.effects)?;
+            failed.into_iter().next().map_or(Ok(()), |(_, error)| Err(error.into()))
         }
     }
 }
@@ -317,26 +301,23 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
         made => made?,
     };
     warnings::of_topic_counts(&made.topic, arguments.partitions, arguments.replication_factor);
-    warnings::of_topic(&admin, &made, false, arguments.dry_run).await;
+    warnings::warn_all(made.warnings.clone().unwrap_or_default());
     default_message::check_topic(&admin, &made.settings).await;
     printer.one(topic_row(&made))
 }
 
 async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Failed> {
-    let printer = arguments.output.printer(&TOPIC)?;
-    let (unset_labels, unset): (Vec<&String>, Vec<&String>) =
-        arguments.unset.iter().partition(|name| *name == "labels");
-    if !unset_labels.is_empty() && !arguments.labels.is_empty() {
-        return Err(Failed::Usage("--unset labels cannot be used with --label".to_owned()));
-    }
-    let unset: Vec<String> = unset.iter().map(|name| format!("config.{}", name.replace('-', "_"))).collect();
-    let overridden = arguments.settings.flags_among(&unset);
-    let mut mask = arguments.settings.mask();
-    mask.extend(unset);
+    let UpdateArguments { ref topic, replication_factor, options, .. } = arguments;
+    let printer = options.output.printer(&TOPIC)?;
+    let path = |name: &String| match name.split('.').next() {
+        Some("labels") => name.clone(),
+        _ => format!("config.{}", name.replace('-', "_")),
+    };
+    let mut mask: Vec<String> = arguments.unset.iter().map(path).collect();
+    let overridden = arguments.settings.flags_among(&mask);
+    mask.extend(arguments.settings.mask());
     mask.extend(arguments.partitions.map(|_| "partition_count".to_owned()));
-    if !arguments.labels.is_empty() || !unset_labels.is_empty() {
-        mask.push("labels".to_owned());
-    }
+    mask.extend(arguments.labels.iter().map(|(key, _)| format!("labels.{key}")));
     if mask.is_empty() && arguments.replication_factor.is_none() {
         return Err(Failed::Usage(
             "nothing to update: specify a setting, --partitions, --replication-factor, --label or --unset"
@@ -349,24 +330,20 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
         labels: arguments.labels.into_iter().collect(),
         ..TopicUpdate::default()
     };
-    let settings = arguments.settings.config();
-    let admin = session.client().await?.admin();
-    let (topic, dry_run) = (arguments.topic.as_str(), arguments.dry_run);
-    let updated = match arguments.replication_factor {
-        Some(factor) => update_with_factor(&admin, topic, &update, &settings, factor, dry_run).await?,
-        None => admin.update_topic_with(topic, &update, &settings, dry_run).await?,
-    };
+    let (admin, settings) = (session.client().await?.admin(), arguments.settings.config());
+    let sets_subject = settings.schema_subject.is_some();
+    let change = Change::UpdateTopic { topic: topic.clone(), update, settings, replication_factor };
+    let changed = options.apply(&admin, &change).await?;
+    let updated = changed.topic.ok_or_else(Failed::no_result)?;
     for flag in &overridden {
         warnings::of_ignored_unset(flag);
     }
-    let sets_only_cleanup =
-        update.mask.iter().any(|path| path == "config.cleanup") && settings.retention.is_none();
-    warnings::of_topic(&admin, &updated, sets_only_cleanup, dry_run).await;
-    if settings.schema_subject.is_some() {
+    warnings::warn_all(updated.warnings.clone().unwrap_or_default());
+    if sets_subject {
         default_message::check_topic(&admin, &updated.settings).await;
     }
-    match arguments.replication_factor {
-        Some(factor) if dry_run => report_factor_change(&admin.topic(topic).await?, factor),
+    match replication_factor {
+        Some(factor) if options.dry_run => report_factor_change(&admin.topic(topic).await?, factor),
         Some(_) if !arguments.no_wait => {
             let moves = admin.watch_moves(MoveScope::Topic(topic.to_owned())).await;
             let activity = format!("changing the replication factor of {topic}");
@@ -374,30 +351,7 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
         }
         _ => {}
     }
-    printer.one(topic_row(&updated))
-}
-
-/// Validates the other changes first, so that an invalid one changes nothing. They are applied last, so that new
-/// partitions are created with the new factor.
-async fn update_with_factor(
-    admin: &Admin,
-    topic: &str,
-    update: &TopicUpdate,
-    settings: &TopicSettings,
-    factor: u32,
-    dry_run: bool,
-) -> Result<TopicDescription, Failed> {
-    if update.mask.is_empty() {
-        let mut described = admin.describe_topic(topic).await?;
-        described.topic = admin.set_replication_factor(topic, factor, dry_run).await?;
-        return Ok(described);
-    }
-    let validated = admin.update_topic_with(topic, update, settings, true).await?;
-    admin.set_replication_factor(topic, factor, dry_run).await?;
-    let mut updated =
-        if dry_run { validated } else { admin.update_topic_with(topic, update, settings, false).await? };
-    updated.topic.replication_factor = factor;
-    Ok(updated)
+    printer.changed(topic_row(&updated), &changed.effects)
 }
 
 /// Prints what a change of the replication factor would move.
@@ -452,46 +406,20 @@ async fn trims(
 ) -> Result<Vec<(PartitionId, Offset)>, Failed> {
     let point = Point::parse(before, session.clock.wall())
         .map_err(|why| Failed::Usage(format!("--before: {why}")))?;
+    if matches!(point, Point::BeforeEnd(1..)) {
+        let described = admin.describe_topic(topic).await?;
+        if described.settings.is_compacted() || !described.compaction.is_empty() {
+            let message = format!(
+                "--before {before} could keep fewer records than that, because topic {topic} is compacted and has gaps in its offsets"
+            );
+            return Err(
+                Failed::Usage(message).hinted("specify the first offset to keep, or @TIME".to_owned())
+            );
+        }
+    }
     let found = crate::offset::resolve(admin, topic, point, Isolation::ReadUncommitted).await?;
     if let Some(missing) = only.iter().find(|p| **p as usize >= found.len()) {
         return Err(Failed::NotFound(format!("partition {topic}/{missing} does not exist")));
     }
     Ok(found.into_iter().filter(|(p, _)| only.is_empty() || only.contains(&p.get())).collect())
-}
-
-/// Returns the errors that the leaders would report for offsets beyond the end of their partitions.
-async fn validate_trims(
-    admin: &Admin,
-    topic: &str,
-    trims: &[(PartitionId, Offset)],
-) -> Result<Vec<(PartitionId, flotilla_client::Error)>, Failed> {
-    let ends = admin.offsets(topic, OffsetQuery::Latest, Isolation::ReadUncommitted).await?;
-    let errors = trims.iter().filter_map(|(partition, before)| {
-        let end = ends.get(partition.get() as usize)?.offset;
-        let message = format!("offset {before} is beyond the end of {topic}/{partition}, which is {end}");
-        (*before > end).then(|| {
-            (*partition, flotilla_client::Error::fatal(flotilla_types::Reason::OffsetOutOfRange, message))
-        })
-    });
-    Ok(errors.collect())
-}
-
-async fn trim(
-    admin: &Admin,
-    printer: Printer,
-    topic: &str,
-    trims: &[(PartitionId, Offset)],
-    dry_run: bool,
-) -> Result<(), Failed> {
-    let failed =
-        if dry_run { validate_trims(admin, topic, trims).await? } else { admin.trim(topic, trims).await? };
-    let rows = trims.iter().map(|(partition, before)| {
-        let error = failed.iter().find(|(p, _)| p == partition).map(|(_, error)| error.to_string());
-        json!({ "topic": topic, "partition": partition, "before_offset": before, "error": error })
-    });
-    printer.list(rows.collect())?;
-    match failed.into_iter().next() {
-        Some((_, error)) => Err(error.into()),
-        None => Ok(()),
-    }
 }

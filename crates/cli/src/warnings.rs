@@ -1,7 +1,7 @@
 //! Warnings on stderr about settings that lose data or have no effect. They never fail a command: a caller who may not
 //! see the other side of a contradiction gets none. A check that does not complete is reported.
 
-use flotilla_client::admin::{Topic, TopicDescription};
+use flotilla_client::admin::Topic;
 use flotilla_client::{Admin, Class, Error, ProducerOptions};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::plural::counted_as;
@@ -83,35 +83,6 @@ pub(crate) async fn of_queue_group(admin: &Admin, group: &str) {
     .await;
 }
 
-/// After a topic was created or changed. Without the node's warnings, queue groups are checked against the stored topic,
-/// so not in a dry run.
-pub(crate) async fn of_topic(
-    admin: &Admin,
-    described: &TopicDescription,
-    sets_only_cleanup: bool,
-    dry_run: bool,
-) {
-    warn_all(
-        described
-            .warnings
-            .clone()
-            .unwrap_or_else(|| text::of_settings(&described.settings, sets_only_cleanup)),
-    );
-    if described.warnings.is_none() && !dry_run {
-        briefly("conflicts with queue groups", async {
-            warn_all(
-                admin
-                    .topic_queue_warnings(&described.topic.topic)
-                    .await?
-                    .into_iter()
-                    .map(|found| found.message),
-            );
-            Ok(())
-        })
-        .await;
-    }
-}
-
 /// Prints a node's warnings. Returns false if the node is too old to derive them.
 fn print_from_node(result: flotilla_client::Result<Vec<String>>) -> flotilla_client::Result<bool> {
     match result {
@@ -132,26 +103,6 @@ pub(crate) async fn of_record_times(admin: &Admin, topic: &str, delay: Option<Du
             warn(&text::without_queue_group(topic, delay, retention));
         }
         Ok(())
-    })
-    .await;
-}
-
-/// Before an operator trims a topic.
-pub(crate) async fn of_trim(admin: &Admin, topic: &str) {
-    briefly("unsettled records", async {
-        if print_from_node(admin.trim_warnings(topic).await)? {
-            return Ok(());
-        }
-        let mut failed = None;
-        let mut groups = admin.queue_groups().await?;
-        groups.retain(|group| group.topics.iter().any(|name| name == topic));
-        for group in groups {
-            let stats = admin.queue_stats(&group.group_id, Some(topic)).await?;
-            let unsettled: u64 = stats.iter().filter_map(|one| Some(one.depth.as_ref().ok()?.total())).sum();
-            warn_all(text::of_trim(&group.group_id, topic, unsettled));
-            failed = failed.or(stats.into_iter().find_map(|one| one.depth.err()));
-        }
-        failed.map_or(Ok(()), Err)
     })
     .await;
 }

@@ -37,7 +37,7 @@ const CASES: &[[&str; 4]] = &[
     ],
     [
         "dead-letter purge $ID -g $ID",
-        "flotilla queue update $ID -g $ID --dead-letter-topic $ID.new; reject 0",
+        "flotilla dead-letter purge $ID -g $ID --yes; flotilla queue update $ID --dead-letter-topic $ID.new; reject 0",
         "was removed or replaced",
         "flotilla dead-letter show $ID 0 -g $ID",
     ],
@@ -50,22 +50,23 @@ const CASES: &[[&str; 4]] = &[
     [
         "topic trim $ID --before end",
         "echo b | flotilla produce $ID",
-        "before end",
+        "delete records of",
         "test $(flotilla consume $ID --until-end) = b",
     ],
     [
         "topic trim $ID --before end",
         "flotilla topic delete $ID --yes; flotilla topic create $ID -p 1; echo b | flotilla produce $ID",
-        "deleted and recreated",
+        UNLISTED,
         "test $(flotilla consume $ID --until-end) = b",
     ],
-    ["topic delete $ID", "echo b | flotilla produce $ID", "delete topic", "! flotilla topic describe $ID"],
-    ["topic delete $ID", RECREATE, "a new topic", "flotilla topic describe $ID"],
+    ["topic delete $ID", "true", "effect: delete queue", "! flotilla topic describe $ID"],
+    ["topic delete $ID", "echo b | flotilla produce $ID", UNLISTED, "flotilla topic describe $ID"],
+    ["topic delete $ID", RECREATE, UNLISTED, "flotilla topic describe $ID"],
     [
-        "topic delete $ID.new --if-exists",
-        "flotilla topic create $ID.new",
-        "a new topic",
-        "flotilla topic describe $ID.new",
+        "topic update $(expire) --retention 1s",
+        "true",
+        "effect: delete",
+        "flotilla topic describe $ID | grep -w 1s",
     ],
     [
         "schema delete $(register int)",
@@ -79,52 +80,46 @@ const CASES: &[[&str; 4]] = &[
         "version 1",
         "flotilla schema delete $ID@1 --permanent --yes",
     ],
-    ["group seek $(commit 0) --to end", "echo b | flotilla produce $ID", "skipping 1 record", "is_at 1"],
-    [
-        "group seek $(commit 0) --to end",
-        "echo b | flotilla produce $ID; commit 2",
-        "skipping 1 record",
-        "is_at 2",
-    ],
-    ["group seek $(commit 0) --to +5", "echo b | flotilla produce $ID", "skipping 1 record", "is_at 1"],
-    ["group seek $(commit 0) --to 5", "echo b | flotilla produce $ID", "skipping 1 record", "is_at 1"],
+    ["group seek $(commit 0) --to end", "true", "skipping 1 record", "is_at 1"],
     ["group seek $(commit 1) --to start", "true", "rewinding 1", "is_at 0"],
-    [
-        "group seek $ID.c --to group:$(commit 1 other)",
-        "commit 0 other",
-        "not counting 1 partition",
-        "is_at 1",
-    ],
-    ["group seek $(commit 1) --topic $ID --to start", RECREATE, "deleted or recreated", "! is_at 0"],
+    ["group seek $ID.c --to group:$(commit 1 other)", "true", "not counting 1 partition", "is_at 1"],
     [
         "group seek $ID --to end",
         "echo b | flotilla produce $ID",
-        "records to skip changed",
+        UNLISTED,
         "flotilla queue receive $ID -g $ID -n 1 --ack",
     ],
     [
-        "queue purge $ID",
-        "flotilla queue send $ID b",
+        "queue purge $(enqueue)",
+        "flotilla queue send $ID c",
         "remove all jobs",
-        "flotilla queue job $ID/0@1 | grep -v WAITING | grep @1",
+        "! flotilla queue jobs $ID | grep WAITING",
     ],
-    ["queue purge $ID", "flotilla queue update sink -g $ID", "changed during", "flotilla queue describe $ID"],
-    ["queue delete $ID", "true", "delete queue", "! flotilla topic describe $ID"],
     [
-        "queue delete $ID",
-        "flotilla queue create $ID -g $ID.b",
-        "changed during",
-        "flotilla queue describe $ID",
+        "queue purge $ID",
+        "flotilla queue update sink -g $ID",
+        UNLISTED,
+        "flotilla queue receive sink -g $ID -n 1",
+    ],
+    ["queue delete $ID", "true", "delete queue", "! flotilla queue describe $ID"],
+    ["queue delete $ID", "enqueue", UNLISTED, "flotilla queue describe $ID"],
+    ["queue create $(enqueue) --route x", "true", "effect: remove 1 unsettled job", FILTERED],
+    ["queue update $(enqueue) --route x", "true", "effect: remove 1 unsettled job", FILTERED],
+    [
+        "group update $(enqueue) --route x",
+        "flotilla queue update sink -g $ID",
+        UNLISTED,
+        "! flotilla queue describe $ID | grep route",
     ],
     [
         "apply $(undeclare) --prune",
         "flotilla quota set $ID.b --requests 1",
-        "changed during",
-        "flotilla quota list | grep $ID.a",
+        "delete 1 quota",
+        "flotilla quota list | grep $ID.b; ! flotilla quota list | grep $ID.a",
     ],
     ["group delete $(commit 0)", "true", "delete group", "! flotilla group describe $ID.c"],
-    ["group delete $(commit 0)", "flotilla group delete $ID.c --yes; commit 1", "changed during", "is_at 1"],
-    ["group delete-offsets $(commit 0) --topic $ID", "commit 1", "offsets changed", "is_at 1"],
+    ["group delete $(commit 0)", "flotilla group seek $ID.c --topic sink --to 0 --yes", UNLISTED, "is_at 0"],
+    ["group delete-offsets $(commit 0) --topic $ID", "true", "deleted 1 offset", "! is_at 0"],
     [
         "token revoke $(cat $DIR/token)",
         "flotilla token create $ID >$DIR/new",
@@ -135,11 +130,17 @@ const CASES: &[[&str; 4]] = &[
     ["cluster resume --force", "true", "make the cluster writable", "echo b | flotilla produce $ID"],
 ];
 
+/// The change has gained an effect during the prompt.
+const UNLISTED: &str = "its dry run did not list that";
+const FILTERED: &str = "flotilla queue describe $ID | grep route";
 const RECREATE: &str = "flotilla topic delete $ID --yes; flotilla topic create $ID -p 1";
-/// `register TYPE` adds a schema version, and `commit OFFSET [SUFFIX]` moves a consumer group. Both print the name.
+/// `register TYPE` adds a schema version, and `commit OFFSET [SUFFIX]` moves a consumer group. `enqueue` adds a job,
+/// and `expire` waits until the record is a second old. All print the name.
 /// `undeclare` adds a quota, and prints the name of a file without it.
 const FUNCTIONS: &str =
     "undeclare() { flotilla quota set $ID.a --requests 1 >&2; echo 'quotas: []' >$DIR/f; echo $DIR/f; }
+enqueue() { flotilla queue send $ID b >&2; echo $ID; }
+expire() { until flotilla topic update $ID --retention 1s --dry-run 2>&1 | grep effect: >&2; do sleep 0.05; done; echo $ID; }
 register() { flotilla schema register $ID $1.avsc >&2; echo $ID; }
 commit() { flotilla group seek $ID.c$2 --topic $ID --to $1 --yes >&2; echo $ID.c$2; }
 is_at() { flotilla group seek $ID.c --to +0 --dry-run -o csv | grep ^$ID,0,$1,; }";
@@ -153,10 +154,14 @@ const UNREACHABLE: [&str; 6] = [
     "node remove",
 ];
 
+/// These commands name each of their effects, so they never prompt.
+const SILENT: [&str; 3] = ["access ", "quota ", "schedule "];
+
 #[test]
 fn every_prompt_has_a_case() {
     let missing: Vec<_> = flotilla_tests::cli_reference::commands_with("--yes")
         .into_iter()
+        .filter(|command| !SILENT.iter().any(|group| command.starts_with(group)))
         .filter(|command| !CASES.iter().any(|[args, ..]| args.starts_with(&format!("{command} "))))
         .collect();
     assert_eq!(missing, UNREACHABLE);

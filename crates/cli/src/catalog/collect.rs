@@ -51,29 +51,15 @@ pub(super) async fn is_restricted(admin: &Admin) -> bool {
 }
 
 async fn add_groups(admin: &Admin, catalog: &mut Catalog) -> Result<()> {
-    for (topic, reader) in all_readers(admin, |_| true).await? {
-        catalog.add_reader(&topic, reader);
-    }
-    Ok(())
-}
-
-/// Each consumer group with each of its topics.
-pub(crate) async fn consumers(admin: &Admin) -> Result<Vec<(String, Reader)>> {
-    all_readers(admin, |group_type| group_type != GroupType::Queue).await
-}
-
-async fn all_readers(admin: &Admin, is_selected: fn(GroupType) -> bool) -> Result<Vec<(String, Reader)>> {
-    let listed = admin.groups("").await?.into_iter().filter(|group| is_selected(group.group_type));
-    let ids: BTreeSet<String> = listed.map(|group| group.group_id).collect();
-    let (mut groups, mut all) =
-        (stream::iter(ids).map(|id| readers(admin, id)).buffered(REQUESTS_IN_FLIGHT), Vec::new());
+    let ids: BTreeSet<String> = admin.groups("").await?.into_iter().map(|group| group.group_id).collect();
+    let mut groups = stream::iter(ids).map(|id| readers(admin, id)).buffered(REQUESTS_IN_FLIGHT);
     while let Some(group) = groups.next().await {
         // A group may be deleted after it was listed.
         if !group.as_ref().is_err_and(is_not_found) {
-            all.extend(group?);
+            group?.into_iter().for_each(|(topic, reader)| catalog.add_reader(&topic, reader));
         }
     }
-    Ok(all)
+    Ok(())
 }
 
 /// The topics that a group subscribes to or has offsets in.

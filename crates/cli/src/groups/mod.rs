@@ -3,18 +3,18 @@
 pub(crate) mod lag;
 mod offsets_file;
 pub(crate) mod seek;
-mod seek_prompt;
 mod update;
 
 use crate::args::{OutputArgument, partition_number};
-use crate::confirm::confirm_unchanged;
+use crate::confirm::{ChangeArgs, EFFECT, or_missing};
 use crate::existence::require_topics;
-use crate::exit::{Failed, is_not_found};
+use crate::exit::Failed;
 use crate::filter::{self, CountCondition};
 use crate::output::{Column, Output, Printer, Shape, timestamp};
 use crate::session::Session;
 use crate::stdout::print_result;
 use clap::{Subcommand, ValueEnum};
+use flotilla_client::admin::Change;
 use flotilla_client::groups::TopicPartition;
 use flotilla_client::groups::admin::{Finding, Group, GroupDescription, GroupType, Member};
 use flotilla_types::plural::counted;
@@ -63,7 +63,7 @@ pub enum Command {
     /// Pause or resume a group, or change its filter, rate limit or canary share
     ///
     /// --route and --where replace the whole filter. The change applies from the group's current position. Use
-    /// `flotilla group seek` to receive records that were skipped.
+    /// `flotilla group seek` to receive records that were skipped. A dry run prints the effects, and the group as it is.
     Update(update::Arguments),
     /// Delete a group and its committed offsets or queue state
     Delete {
@@ -74,12 +74,11 @@ pub enum Command {
         /// leased records
         #[arg(long)]
         force: bool,
-        /// Do not prompt for confirmation
-        #[arg(long)]
-        yes: bool,
         /// Do not fail if the group does not exist
         #[arg(long)]
         if_exists: bool,
+        #[command(flatten)]
+        options: ChangeArgs,
     },
     /// Detach a group from a topic that it no longer reads, by deleting its offsets or queue state
     DeleteOffsets {
@@ -92,9 +91,8 @@ pub enum Command {
         /// Delete only the offsets of these partitions (comma-separated)
         #[arg(short = 'p', long = "partition", value_delimiter = ',', value_parser = partition_number(), value_name = "N")]
         partitions: Vec<u32>,
-        /// Do not prompt for confirmation
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        options: ChangeArgs,
     },
     /// Explain why a group is not making progress
     Explain {
@@ -210,42 +208,22 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Lag(arguments) => lag::run(session, &arguments).await,
         Command::Seek(arguments) => seek::run(session, &arguments).await,
         Command::Update(arguments) => update::run(session, &arguments).await,
-        Command::Delete { group, force, yes, if_exists } => {
-            let admin = session.client().await?.admin();
-            let action = format!("delete group {group} and all of its committed offsets or queue state");
-            // A group has no unique ID. With `--force` it may be active, so its offsets are expected to change.
-            let state = || async {
-                let Group { group_type, positions, .. } = admin.group(&group).await?;
-                let offsets = positions
-                    .into_iter()
-                    .map(|p| (p.topic, p.partition, p.committed_offset.filter(|_| !force)));
-                Ok((group_type, offsets.collect::<Vec<_>>()))
-            };
-            confirm_unchanged(&action, yes, &format!("group {group} changed"), state).await?;
-            match admin.delete_group(&group, force).await {
-                Err(error) if if_exists && is_not_found(&error) => Ok(()),
-                ended => Ok(ended?),
-            }
+        Command::Delete { group, force, if_exists, options } => {
+            let (printer, admin) = (options.output.printer(&EFFECT)?, session.client().await?.admin());
+            let result = options.apply(&admin, &Change::DeleteGroup { group, force }).await;
+            printer.effects(&or_missing(result, if_exists)?.effects)
         }
-        Command::DeleteOffsets { group, topic, partitions, yes } => {
-            let which: Vec<_> = partitions.iter().map(|partition| format!("{topic}/{partition}")).collect();
-            let which = if which.is_empty() { format!("topic {topic}") } else { which.join(" ") };
-            let action = format!("delete the committed offsets or queue state of group {group} in {which}");
-            let partitions: Vec<_> = partitions.into_iter().map(PartitionId).collect();
-            let admin = session.client().await?.admin();
-            let offsets = || async {
-                let mut positions = admin.group(&group).await?.positions;
-                positions.retain(|p| {
-                    p.topic == topic && (partitions.is_empty() || partitions.contains(&p.partition))
-                });
-                Ok(positions.into_iter().map(|p| (p.partition, p.committed_offset)).collect::<Vec<_>>())
-            };
-            confirm_unchanged(&action, yes, "the committed offsets changed", offsets).await?;
-            let deleted = admin.delete_group_offsets(&group, &topic, &partitions).await.map_err(in_use)?;
-            if session.shows_progress() {
-                eprintln!("deleted {}", counted(deleted, "offset"));
+        Command::DeleteOffsets { group, topic, partitions, options } => {
+            let (printer, admin) = (options.output.printer(&EFFECT)?, session.client().await?.admin());
+            let partitions = partitions.into_iter().map(PartitionId).collect();
+            let changed = options
+                .apply(&admin, &Change::DeleteOffsets { group, topic, partitions })
+                .await
+                .map_err(in_use)?;
+            if session.shows_progress() && !options.dry_run {
+                eprintln!("deleted {}", counted(changed.deleted_offsets, "offset"));
             }
-            Ok(())
+            printer.effects(&changed.effects)
         }
         Command::Explain { group, output } => {
             let printer = output.printer(&FINDING)?;
@@ -286,10 +264,8 @@ fn print_group(printer: Printer, mut row: Value, described: &GroupDescription) -
 }
 
 /// Offsets that members use are not deleted, and there is no way to force it.
-fn in_use(error: flotilla_client::Error) -> Failed {
-    let is_in_use = error.reason() == Some(Reason::NonEmptyGroup);
-    let failed = Failed::from(error);
-    if !is_in_use {
+fn in_use(failed: Failed) -> Failed {
+    if !matches!(&failed, Failed::Cluster(error) if error.reason() == Some(Reason::NonEmptyGroup)) {
         return failed;
     }
     failed.hinted(

@@ -1,16 +1,15 @@
 //! `flotilla group seek`: moves committed offsets. Members that read meanwhile go on from the new place.
 
 use super::offsets_file;
-use super::seek_prompt::{confirm_seek, distance};
-use crate::args::OutputArgument;
-use crate::confirm::{confirm, will_prompt};
+use crate::confirm::ChangeArgs;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::Admin;
-use flotilla_client::groups::admin::{Move, SeekTo};
+use flotilla_client::admin::Change;
+use flotilla_client::groups::admin::{Move, Plan, SeekTo};
 use flotilla_client::groups::{CommitOffset, TopicPartition};
 use flotilla_input::seek::SeekTarget;
 use flotilla_types::file::FileKind;
@@ -36,14 +35,8 @@ pub struct Arguments {
     /// Reset only these partitions of --topic (comma-separated)
     #[arg(short = 'p', long = "partition", value_delimiter = ',', value_name = "N", requires = "topics")]
     partitions: Vec<u32>,
-    /// Print the new offsets without committing them
-    #[arg(long)]
-    dry_run: bool,
-    /// Do not prompt for confirmation
-    #[arg(long)]
-    yes: bool,
     #[command(flatten)]
-    output: OutputArgument,
+    options: ChangeArgs,
 }
 
 pub(crate) const MOVE: Shape = Shape {
@@ -83,7 +76,7 @@ impl Destination {
 
 /// Runs the command.
 pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
-    let printer = arguments.output.printer(&MOVE)?;
+    let printer = arguments.options.output.printer(&MOVE)?;
     let destination = Destination::parse(&arguments.to, session.clock.wall())
         .map_err(|why| Failed::Usage(format!("--to: {why}")))?;
     let listed = match &destination {
@@ -92,7 +85,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     };
     let admin = session.client().await?.admin();
     let chosen = chosen(&admin, arguments).await?;
-    let mut to = match (destination, listed) {
+    let to = match (destination, listed) {
         (Destination::To(to), _) => to,
         (_, Some(mut listed)) => {
             if !chosen.is_empty() {
@@ -114,23 +107,33 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
             arguments.group
         )));
     }
-    if !arguments.dry_run {
-        let action = format!("reset the offsets of group {} to {}", arguments.group, arguments.to);
-        if will_prompt(arguments.yes) {
-            to = confirm_seek(&admin, &arguments.group, &chosen, to, &action).await?;
-        } else {
-            confirm(&action, arguments.yes)?;
-        }
-    }
-    let plan = admin.seek_group(&arguments.group, &chosen, &to, arguments.dry_run).await?;
+    let change = Change::Seek { group: arguments.group.clone(), partitions: chosen, to };
+    let changed = arguments.options.apply(&admin, &change).await?;
+    let plan = changed.seeked.ok_or_else(Failed::no_result)?;
     let mut rows: Vec<Value> = plan.moves.iter().map(move_row).collect();
     rows.extend(plan.errors.iter().map(|(topic, partition, error)| {
         json!({ "topic": topic, "partition": partition, "error": error.to_string() })
     }));
-    printer.list(rows)?;
+    printer.changed_list(rows, &changed.effects)?;
     match plan.errors.into_iter().next() {
         Some((.., error)) => Err(error.into()),
         None => Ok(()),
+    }
+}
+
+/// The number of skipped records, which is negative for a rewind. `None` without a committed offset.
+fn distance(step: &Move) -> Option<i128> {
+    step.from_offset.map(|from| i128::from(step.to_offset.get()) - i128::from(from.get()))
+}
+
+/// Adds up the moves of a dry run.
+pub(crate) fn summary(plan: &Plan) -> String {
+    let total =
+        |sign: i128| plan.moves.iter().filter_map(distance).map(|by| (by * sign).max(0) as u64).sum::<u64>();
+    let text = format!("skipping {} and rewinding {}", counted(total(1), "record"), total(-1));
+    match plan.moves.iter().filter(|step| step.from_offset.is_none()).count() + plan.errors.len() {
+        0 => text,
+        count => format!("{text} (not counting {} without a known offset)", counted(count, "partition")),
     }
 }
 

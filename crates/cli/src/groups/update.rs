@@ -1,12 +1,16 @@
 //! `flotilla group update`: pauses or resumes a group, and changes its settings.
 
 use super::{GROUP, group_row, print_group};
-use crate::args::{OutputArgument, positive_duration};
+use crate::args::positive_duration;
+use crate::confirm::{ChangeArgs, effect_row, visible};
 use crate::exit::{Failed, is_not_found};
 use crate::queue::rollout::RolloutArgs;
 use crate::record_filter::FilterArgs;
 use crate::session::Session;
 use clap::{ArgGroup, Args};
+use flotilla_client::admin::Change;
+use flotilla_client::groups::admin::GroupType;
+use flotilla_client::queue::admin::QueuePolicy;
 use flotilla_client::{Admin, Filter};
 use flotilla_types::TimestampMs;
 use std::time::Duration;
@@ -34,7 +38,7 @@ pub struct Arguments {
     #[arg(long, conflicts_with_all = ["routes", "expression", "create"])]
     no_filter: bool,
     /// Create a consumer group with this filter if the group does not exist
-    #[arg(long, requires = "new_filter")]
+    #[arg(long, requires = "new_filter", conflicts_with = "dry_run")]
     create: bool,
     #[command(flatten)]
     rollout: RolloutArgs,
@@ -45,28 +49,40 @@ pub struct Arguments {
     #[arg(long, conflicts_with = "canary")]
     no_canary: bool,
     #[command(flatten)]
-    output: OutputArgument,
+    options: ChangeArgs,
 }
 
 pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
-    let printer = arguments.output.printer(&GROUP)?;
+    let (options, group) = (arguments.options, &arguments.group);
+    let printer = options.output.printer(&GROUP)?;
     let filter = arguments.filter.filter()?;
-    let (admin, group) = (session.client().await?.admin(), &arguments.group);
-    // This fails for a consumer group, before anything is changed.
-    let changes = arguments.rollout.changes(arguments.no_max_rate, arguments.no_canary);
-    if !changes.is_empty() {
-        admin.update_queue_settings(group, &changes).await?;
-    }
+    let admin = session.client().await?.admin();
+    let (sets_filter, mut effects) = (filter.is_some() || arguments.no_filter, Vec::new());
+    let mut settings = arguments.rollout.changes(arguments.no_max_rate, arguments.no_canary);
+    let is_queue = async || {
+        Ok::<_, Failed>(
+            visible(admin.group(group).await)?.is_some_and(|found| found.group_type == GroupType::Queue),
+        )
+    };
     // The filter precedes the pause, so that a group never resumes with its previous filter.
-    if filter.is_some() || arguments.no_filter {
+    if !settings.is_empty() || (sets_filter && is_queue().await?) {
+        if sets_filter {
+            settings = settings.filter(filter.as_ref());
+        }
+        let (name, policy) = (group.clone(), QueuePolicy::default());
+        let change = Change::UpdateQueue { name, topics: Vec::new(), policy, reset: Vec::new(), settings };
+        effects = options.apply(&admin, &change).await?.effects;
+    } else if sets_filter && !options.dry_run {
         set_filter(&admin, group, filter.as_ref(), arguments.create).await?;
     }
-    if arguments.pause.is_some() || arguments.resume {
+    if (arguments.pause.is_some() || arguments.resume) && !options.dry_run {
         let until = arguments.pause.map(|pause| session.clock.wall() + pause.as_millis() as TimestampMs);
         admin.pause_group(group, until).await?;
     }
     let described = admin.describe_group(group).await?;
-    print_group(printer, group_row(&described.group), &described)
+    let mut row = group_row(&described.group);
+    row["effects"] = effects.iter().map(effect_row).collect();
+    print_group(printer, row, &described)
 }
 
 async fn set_filter(admin: &Admin, group: &str, filter: Option<&Filter>, create: bool) -> Result<(), Failed> {

@@ -34,6 +34,11 @@ impl Field {
         self.to_possible_value().expect("no variant is skipped").get_name().to_owned()
     }
 
+    /// The name in the API, such as `backoff.max`.
+    pub(crate) fn path(self) -> String {
+        self.flag().replace("backoff-", "backoff.").replace('-', "_")
+    }
+
     /// The short name, and the value of a group that does not set the field.
     pub(crate) const fn name_and_default(self) -> (&'static str, &'static str) {
         match self {
@@ -88,46 +93,6 @@ impl Field {
         }
         Ok(())
     }
-
-    pub(super) fn unset(self, policy: &mut QueuePolicy) {
-        match self {
-            Self::LeaseDuration => policy.lease_duration = None,
-            Self::MaxDeliveries => policy.max_deliveries = None,
-            Self::MaxInFlight => policy.max_in_flight = None,
-            Self::Order => policy.order_by_key = None,
-            Self::BackoffInitial => policy.backoff_initial = None,
-            Self::BackoffMax => policy.backoff_max = None,
-            Self::BackoffMultiplier => policy.backoff_multiplier = None,
-            Self::BackoffJitter => policy.backoff_jitter = None,
-            Self::DeadLetterTopic => policy.dead_letter_topic = None,
-            Self::DeadLetterCopyValue => policy.dead_letter_copy_value = None,
-        }
-    }
-}
-
-/// Finds what the cluster would refuse, since it cannot validate a group without creating it. `setting` returns the text
-/// of a setting by its name.
-pub(crate) fn check(policy: &QueuePolicy, setting: impl Fn(&str) -> Option<String>) -> Result<(), String> {
-    let effective =
-        |field: Field| field.text(policy).unwrap_or_else(|| field.name_and_default().1.to_owned());
-    let (initial, max) = (effective(Field::BackoffInitial), effective(Field::BackoffMax));
-    if duration(&initial)? > duration(&max)? {
-        return Err(format!("backoff is {initial}, which exceeds backoff_max {max}; set both"));
-    }
-    if setting("priority_by").is_some_and(|selector| selector == "key") {
-        return Err("priority_by is key, expected a header, such as header:priority".to_owned());
-    }
-    for name in ["priority_by", "fair_by"] {
-        if policy.order_by_key == Some(true) && setting(name).is_some_and(|selector| selector != "key") {
-            return Err(format!("{name} is a header, but the queue orders by key; unset one of them"));
-        }
-    }
-    if let Some(limit) = setting("max_in_flight_per_tenant") {
-        count(&limit, limits::QUEUE_IN_FLIGHT_MAX)
-            .map_err(|why| format!("max_in_flight_per_tenant is {limit}, {why}"))?;
-        setting("fair_by").ok_or("max_in_flight_per_tenant requires tenants; set fair_by")?;
-    }
-    Ok(())
 }
 
 /// Parses a whole number from 1 to `most`.
@@ -178,8 +143,6 @@ mod tests {
             field.set(&mut policy, text).unwrap();
             assert_eq!(field.text(&policy).as_deref(), Some(text));
             assert_eq!(Field::from_str(&name.replace('_', "-"), false), Ok(field));
-            field.unset(&mut policy);
-            assert_eq!(policy, QueuePolicy::default());
         }
     }
 }

@@ -1,15 +1,14 @@
 //! `flotilla queue pause`, `resume`, `purge` and `delete`.
 
 use super::name::GroupArgs;
-use crate::args::{OutputArgument, positive_duration};
-use crate::confirm::{confirm, confirm_unchanged, outdated, visible, will_prompt};
-use crate::exit::{Failed, is_not_found};
+use crate::args::positive_duration;
+use crate::confirm::{ChangeArgs, or_missing};
+use crate::exit::Failed;
 use crate::output::{Column, Shape, pause_end};
 use crate::session::Session;
 use clap::Args;
-use flotilla_client::Admin;
-use flotilla_client::queue::admin::{DeleteOptions, DeletedQueue};
-use flotilla_types::plural::counted;
+use flotilla_client::admin::{Change, EffectKind};
+use flotilla_client::queue::admin::DeletedQueue;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -35,14 +34,8 @@ pub struct ResumeArguments {
 pub struct PurgeArguments {
     #[command(flatten)]
     queue: GroupArgs,
-    /// Do not prompt for confirmation
-    #[arg(long)]
-    yes: bool,
-    /// Count the jobs without removing them
-    #[arg(long)]
-    dry_run: bool,
     #[command(flatten)]
-    output: OutputArgument,
+    options: ChangeArgs,
 }
 
 /// `flotilla queue delete`.
@@ -50,27 +43,21 @@ pub struct PurgeArguments {
 pub struct DeleteArguments {
     #[command(flatten)]
     queue: GroupArgs,
-    /// Delete the queue even if it has workers or running jobs, or its topic has schedules
+    /// Delete the queue even if it has workers or running jobs
     #[arg(long)]
     force: bool,
-    /// Do not prompt for confirmation
-    #[arg(long)]
-    yes: bool,
     /// Do not fail if the queue does not exist
     #[arg(long)]
     if_exists: bool,
-    /// Print what would be deleted and kept, without deleting anything
-    #[arg(long)]
-    dry_run: bool,
     #[command(flatten)]
-    output: OutputArgument,
+    options: ChangeArgs,
 }
 
 pub(crate) const PURGED: Shape = Shape {
     what: "the result of a purge",
     columns: &[
         Column::new("name", "queue name"),
-        Column::new("purged", "depth of the queue immediately before the purge"),
+        Column::new("purged", "number of removed jobs, or an upper bound; empty if a leader did not respond"),
     ],
 };
 
@@ -98,68 +85,26 @@ pub(super) async fn resume(session: &Session, arguments: &ResumeArguments) -> Re
 }
 
 pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Result<(), Failed> {
-    let (printer, name) = (arguments.output.printer(&PURGED)?, arguments.queue.group());
+    let (printer, name) = (arguments.options.output.printer(&PURGED)?, arguments.queue.group());
     let admin = session.client().await?.admin();
-    admin.queue_group(name).await?;
-    let mut purged = depth(&admin, name).await?;
-    if !arguments.dry_run {
-        let action = format!("remove all jobs from queue {name}, which now has {}", counted(purged, "job"));
-        let ids = || async { topic_ids(&admin, &admin.queue_group(name).await?.topics).await };
-        confirm_unchanged(&action, arguments.yes, &format!("the topics of queue {name} changed"), ids)
-            .await?;
-        if will_prompt(arguments.yes) {
-            purged = depth(&admin, name).await?;
-        }
-        admin.purge_queue(name).await?;
+    let changed = arguments.options.apply(&admin, &Change::PurgeQueue { name: name.to_owned() }).await?;
+    if let Some((topic, partition, error)) = changed.seeked.into_iter().flat_map(|plan| plan.errors).next() {
+        return Err(error.context(format!("{topic}/{partition}")).into());
     }
-    printer.one(json!({ "name": name, "purged": purged }))
-}
-
-async fn depth(admin: &Admin, name: &str) -> flotilla_client::Result<u64> {
-    admin.queue_stats(name, None).await?.into_iter().map(|stats| Ok(stats.depth?.total())).sum()
-}
-
-/// A recreated topic has another id.
-async fn topic_ids(admin: &Admin, topics: &[String]) -> flotilla_client::Result<Vec<String>> {
-    let mut ids = Vec::new();
-    for topic in topics {
-        ids.push(admin.topic(topic).await?.topic_id);
-    }
-    Ok(ids)
+    let jobs = changed.effects.iter().filter(|effect| effect.kind == EffectKind::Jobs);
+    let purged: Option<u64> = jobs.map(|effect| effect.count?.number()).sum();
+    printer.changed(json!({ "name": name, "purged": purged }), &changed.effects)
 }
 
 pub(super) async fn delete(session: &Session, arguments: &DeleteArguments) -> Result<(), Failed> {
-    let (printer, name) = (arguments.output.printer(&DELETED)?, arguments.queue.group());
+    let (printer, name) = (arguments.options.output.printer(&DELETED)?, arguments.queue.group());
     let admin = session.client().await?.admin();
-    match confirm_and_delete(&admin, arguments).await {
-        Err(Failed::Cluster(error)) if arguments.if_exists && is_not_found(&error) => {
-            printer.list(Vec::new())
-        }
-        result => printer.list(rows(name, &result?)),
-    }
-}
-
-async fn confirm_and_delete(admin: &Admin, arguments: &DeleteArguments) -> Result<DeletedQueue, Failed> {
-    let name = arguments.queue.group();
-    let delete = |dry_run: bool| {
-        let mut options = DeleteOptions::default();
-        (options.force, options.dry_run) = (arguments.force, dry_run);
-        admin.delete_queue(name, options)
-    };
-    if !arguments.yes && !arguments.dry_run {
-        let topics = delete(true).await?.deleted_topics;
-        let ids = visible(topic_ids(admin, &topics).await)?;
-        let records = if topics.is_empty() {
-            "but none of its topics".to_owned()
-        } else {
-            format!("and {} with all records ({})", counted(topics.len(), "topic"), topics.join(", "))
-        };
-        confirm(&format!("delete queue {name} with its jobs, {records}"), false)?;
-        if delete(true).await?.deleted_topics != topics || visible(topic_ids(admin, &topics).await)? != ids {
-            return Err(outdated("the topics to delete changed"));
-        }
-    }
-    Ok(delete(arguments.dry_run).await?)
+    let change = Change::DeleteQueue { name: name.to_owned(), force: arguments.force };
+    let changed = or_missing(arguments.options.apply(&admin, &change).await, arguments.if_exists)?;
+    printer.changed_list(
+        changed.deleted_queue.map(|result| rows(name, &result)).unwrap_or_default(),
+        &changed.effects,
+    )
 }
 
 fn rows(name: &str, result: &DeletedQueue) -> Vec<Value> {

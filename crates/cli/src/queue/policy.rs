@@ -1,11 +1,11 @@
 //! `flotilla queue describe`, `create` and `update`: a queue group's policy, the same in all its topics.
 
-use super::fields::{self, Field, backoff, lease, multiplier, share};
+use super::fields::{Field, backoff, lease, multiplier, share};
 use super::name::{GroupArgs, take_group};
 use super::notes;
 use super::settings::{self, SettingArgs, flag_name};
 use crate::args::{OutputArgument, partition_count, replication_factor};
-use crate::confirm::visible;
+use crate::confirm::{ChangeArgs, visible};
 use crate::exit::Failed;
 use crate::output::{Column, Output, Printer, Shape};
 use crate::session::Session;
@@ -13,7 +13,9 @@ use crate::warnings;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use flotilla_client::NewTopic;
+use flotilla_client::admin::Change;
 use flotilla_client::queue::admin::{QueueGroup, QueuePolicy, QueueSettings, Share};
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Reason, duration as durations, limits};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -62,7 +64,7 @@ pub struct CreateArguments {
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]
-    output: OutputArgument,
+    options: ChangeArgs,
 }
 
 /// `flotilla queue update`.
@@ -88,11 +90,11 @@ pub struct UpdateArguments {
     #[arg(long, value_parser = unset_name(), ignore_case = true, value_delimiter = ',', value_name = "SETTING")]
     unset: Vec<String>,
     #[command(flatten)]
-    output: OutputArgument,
+    options: ChangeArgs,
 }
 
 /// A policy on the command line.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 struct PolicyArgs {
     /// Lease duration for workers that do not request their own, from 100ms to 12h. New groups default to 30s
     #[arg(long, visible_alias = "lease", value_parser = lease, value_name = "TIME")]
@@ -173,28 +175,18 @@ pub(crate) const POLICY: Shape = Shape {
 };
 
 impl PolicyArgs {
-    /// The policy with the settings of the command line in place of its own.
-    fn over(&self, policy: QueuePolicy) -> Result<QueuePolicy, Failed> {
-        let order_by_key = self.order.map(|order| order == Order::Key);
-        let policy = QueuePolicy {
-            lease_duration: self.lease_duration.or(policy.lease_duration),
-            max_deliveries: self.max_deliveries.or(policy.max_deliveries),
-            max_in_flight: self.max_in_flight.or(policy.max_in_flight),
-            order_by_key: order_by_key.or(policy.order_by_key),
-            backoff_initial: self.backoff_initial.or(policy.backoff_initial),
-            backoff_max: self.backoff_max.or(policy.backoff_max),
-            backoff_multiplier: self.backoff_multiplier.or(policy.backoff_multiplier),
-            backoff_jitter: self.backoff_jitter.or(policy.backoff_jitter),
-            dead_letter_topic: self.dead_letter_topic.clone().or(policy.dead_letter_topic),
-            dead_letter_copy_value: self.dead_letter_copy_value.or(policy.dead_letter_copy_value),
-        };
-        match (policy.backoff_initial, policy.backoff_max) {
-            (Some(initial), Some(max)) if initial > max => {
-                let (initial, max) = (durations::format(initial), durations::format(max));
-                let message = format!("--backoff-initial {initial} exceeds --backoff-max {max}: set both");
-                Err(Failed::Usage(message))
-            }
-            _ => Ok(policy),
+    fn specified(&self) -> QueuePolicy {
+        QueuePolicy {
+            lease_duration: self.lease_duration,
+            max_deliveries: self.max_deliveries,
+            max_in_flight: self.max_in_flight,
+            order_by_key: self.order.map(|order| order == Order::Key),
+            backoff_initial: self.backoff_initial,
+            backoff_max: self.backoff_max,
+            backoff_multiplier: self.backoff_multiplier,
+            backoff_jitter: self.backoff_jitter,
+            dead_letter_topic: self.dead_letter_topic.clone(),
+            dead_letter_copy_value: self.dead_letter_copy_value,
         }
     }
 }
@@ -206,19 +198,11 @@ fn unset_name() -> impl TypedValueParser<Value = String> {
         .map(|name: String| Field::from_str(&name, true).map_or_else(|_| flag_name(&name), Field::flag))
 }
 
-/// Prints a group. Below a table, notes on stderr describe what happens to a failing job.
-fn print(
-    session: &Session,
-    printer: Printer,
-    group: &QueueGroup,
-    settings: &QueueSettings,
-    note: Option<String>,
-) -> Result<(), Failed> {
-    printer.one(row(group, settings))?;
+/// Below a table, notes on stderr describe what happens to a failing job.
+fn print_notes(session: &Session, printer: Printer, notes: impl IntoIterator<Item = Option<String>>) {
     if session.shows_progress() && matches!(printer.format, Output::Table | Output::Wide) {
-        notes::attempts(&group.policy, settings).into_iter().chain(note).for_each(|note| eprintln!("{note}"));
+        notes.into_iter().flatten().for_each(|note| eprintln!("{note}"));
     }
-    Ok(())
 }
 
 /// Shows a group's policy.
@@ -227,88 +211,93 @@ pub(super) async fn describe(session: &Session, arguments: &DescribeArguments) -
     let admin = session.client().await?.admin();
     let (group, settings) = admin.queue_group_with_settings(arguments.queue.group()).await?;
     warnings::of_queue_group(&admin, &group.group_id).await;
-    print(session, printer, &group, &settings, notes::missing_protection(&group, &settings, &[]))
+    printer.one(row(&group, &settings))?;
+    let protection = notes::missing_protection(&group, &settings, &[]);
+    print_notes(session, printer, [notes::attempts(&group.policy, &settings), protection]);
+    Ok(())
 }
 
 /// Creates a group, and for a single name also its topic.
 pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Result<(), Failed> {
-    let printer = arguments.output.printer(&POLICY)?;
-    let CreateArguments { partitions, replication_factor, .. } = *arguments;
+    let CreateArguments { partitions, replication_factor, options, .. } = *arguments;
+    let printer = options.output.printer(&POLICY)?;
     let mut topics = arguments.topics.clone();
     let group = &take_group(&mut topics, arguments.group.as_deref())?;
-    let policy = arguments.policy.over(QueuePolicy::default())?;
-    let changes = arguments.settings.changes(&[])?;
-    let requested = arguments.settings.requested()?;
+    let (policy, settings) = (arguments.policy.specified(), arguments.settings.changes(&[])?);
     let has_counts = partitions.or(replication_factor).is_some();
-    if topics.is_empty() {
-        // A group that the cluster refuses would leave its topic behind.
-        fields::check(&policy, |name| requested.get(name).cloned()).map_err(Failed::Usage)?;
-    } else if has_counts {
+    if has_counts && !topics.is_empty() {
         return Err(Failed::Usage(
             "--partitions and --replication-factor require a single name; a group with -g uses existing topics"
                 .to_owned(),
         ));
     }
-    let admin = session.client().await?.admin();
-    let result = if topics.is_empty() {
-        topics.push(group.clone());
-        let topic = NewTopic::new(group, partitions.unwrap_or(0), replication_factor.unwrap_or(0));
-        admin.create_queue_with(&topic, &policy, &changes).await
-    } else {
-        admin.create_queue_group_with(group, &topics, &policy, &changes).await
+    let topic = NewTopic::new(group, partitions.unwrap_or(0), replication_factor.unwrap_or(0));
+    let topic = Some((topic, TopicSettings::default()));
+    let change = Change::CreateQueue {
+        name: group.clone(),
+        topics: topics.clone(),
+        policy: policy.clone(),
+        settings,
+        topic,
     };
-    let (created, settings) = match result {
-        Err(error) if error.reason() == Some(Reason::AlreadyExists) => {
+    let admin = session.client().await?.admin();
+    let ((created, settings), effects) = match options.apply(&admin, &change).await {
+        Err(Failed::Cluster(error)) if error.reason() == Some(Reason::AlreadyExists) => {
             let (existing, settings) = admin.queue_group_with_settings(group).await?;
             match notes::missing_protection(&existing, &settings, arguments.settings.assignments()) {
                 hint if arguments.if_not_exists => warnings::warn_all(hint),
                 Some(hint) => return Err(Failed::from(error).hinted(hint)),
                 None => return Err(error.into()),
             }
+            topics.extend(topics.is_empty().then(|| group.clone()));
+            let requested = arguments.settings.requested()?;
             warnings::warn_all(notes::ignored(&existing, &settings, (&topics, &policy, &requested)));
-            (existing, settings)
+            ((existing, settings), Vec::new())
         }
-        result => result?,
+        result => {
+            result.and_then(|changed| Ok((changed.queue.ok_or_else(Failed::no_result)?, changed.effects)))?
+        }
     };
     if has_counts && let Some(topic) = visible(admin.topic(group).await)? {
         warnings::of_topic_counts(&topic, partitions, replication_factor);
     }
-    warnings::of_queue_group(&admin, group).await;
-    print(session, printer, &created, &settings, None)
+    if !options.dry_run {
+        warnings::of_queue_group(&admin, group).await;
+    }
+    printer.changed(row(&created, &settings), &effects)?;
+    print_notes(session, printer, [notes::attempts(&created.policy, &settings)]);
+    Ok(())
 }
 
 /// Changes a group's policy, or gives it more topics.
 pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Result<(), Failed> {
-    let printer = arguments.output.printer(&POLICY)?;
+    let printer = arguments.options.output.printer(&POLICY)?;
     let (mut topics, unset) = (arguments.topics.clone(), &arguments.unset);
     let group = &take_group(&mut topics, arguments.group.as_deref())?;
-    let specified = arguments.policy.over(QueuePolicy::default())?;
-    let changes = arguments.settings.changes(unset)?;
-    if specified == QueuePolicy::default() && changes.is_empty() && unset.is_empty() && topics.is_empty() {
+    let (policy, settings) = (arguments.policy.specified(), arguments.settings.changes(unset)?);
+    let sets_policy = policy != QueuePolicy::default();
+    if !sets_policy && settings.is_empty() && unset.is_empty() && topics.is_empty() {
         return Err(Failed::Usage(
             "nothing to update: specify a setting, --unset or a topic to add".to_owned(),
         ));
     }
+    let specified = Field::all().filter(|field| field.text(&policy).is_some()).map(Field::flag);
+    let specified: BTreeSet<String> =
+        arguments.settings.flags().map(|setting| flag_name(setting.name())).chain(specified).collect();
+    let reset = Field::all().filter(|field| unset.contains(&field.flag())).map(Field::path).collect();
     let admin = session.client().await?.admin();
-    let mut policy = admin.queue_group(group).await?.policy;
-    let mut overridden: BTreeSet<String> =
-        arguments.settings.flags().map(|setting| flag_name(setting.name())).collect();
-    for name in unset {
-        if let Ok(field) = Field::from_str(name, false) {
-            field.unset(&mut policy);
-            overridden.extend(field.text(&specified).map(|_| name.clone()));
-        }
-    }
-    let (updated, settings) =
-        admin.update_queue_group_with(group, &topics, &arguments.policy.over(policy)?, &changes).await?;
-    for name in overridden.iter().filter(|name| unset.contains(name)) {
+    let change = Change::UpdateQueue { name: group.clone(), topics, policy, reset, settings };
+    let changed = arguments.options.apply(&admin, &change).await?;
+    let (updated, settings) = changed.queue.ok_or_else(Failed::no_result)?;
+    for name in specified.iter().filter(|name| unset.contains(name)) {
         warnings::of_ignored_unset(name);
     }
-    warnings::of_queue_group(&admin, group).await;
-    if specified == QueuePolicy::default() {
-        return printer.one(row(&updated, &settings));
+    if !arguments.options.dry_run {
+        warnings::of_queue_group(&admin, group).await;
     }
-    print(session, printer, &updated, &settings, None)
+    printer.changed(row(&updated, &settings), &changed.effects)?;
+    print_notes(session, printer, [notes::attempts(&updated.policy, &settings).filter(|_| sets_policy)]);
+    Ok(())
 }
 
 fn row(group: &QueueGroup, settings: &QueueSettings) -> Value {
@@ -352,28 +341,6 @@ mod tests {
         for slip in ["0.5", "NaN", "x", ""] {
             assert_eq!(multiplier(slip).unwrap_err(), "expected 1 to 100", "{slip:?}");
         }
-        let minute = PolicyArgs { backoff_initial: Some(Duration::from_secs(60)), ..PolicyArgs::default() };
-        let second = QueuePolicy { backoff_max: Some(Duration::from_secs(1)), ..QueuePolicy::default() };
-        let refused = minute.over(second).unwrap_err();
-        assert_eq!(
-            (refused.code(), refused.to_string().as_str()),
-            (2, "--backoff-initial 1m exceeds --backoff-max 1s: set both")
-        );
-    }
-
-    #[test]
-    fn a_change_keeps_what_it_does_not_name() {
-        let before = QueuePolicy {
-            max_deliveries: Some(9),
-            order_by_key: Some(true),
-            dead_letter_topic: Some("dead".to_owned()),
-            ..QueuePolicy::default()
-        };
-        let settings = PolicyArgs { max_deliveries: Some(3), ..PolicyArgs::default() };
-        let mut policy = before.clone();
-        Field::Order.unset(&mut policy);
-        let expected = QueuePolicy { max_deliveries: Some(3), order_by_key: None, ..before };
-        assert_eq!(settings.over(policy).unwrap(), expected);
     }
 
     #[test]

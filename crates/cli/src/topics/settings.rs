@@ -85,7 +85,10 @@ impl FromArgMatches for Settings {
 /// Returns the help text of `--unset`.
 pub(super) fn unset_help() -> String {
     let names: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).chain(["labels"]).collect();
-    format!("Reset these settings to their defaults (comma-separated): {}", names.join(", "))
+    format!(
+        "Reset these settings to their defaults (comma-separated): {}. labels.KEY removes one label",
+        names.join(", ")
+    )
 }
 
 /// Returns the shell completions of `--unset`.
