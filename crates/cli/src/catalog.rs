@@ -1,6 +1,6 @@
 //! `flotilla catalog`: topics with their owners, schemas and readers.
 
-pub(crate) mod collect;
+mod collect;
 #[cfg(test)]
 mod tests;
 
