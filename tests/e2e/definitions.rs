@@ -4,6 +4,7 @@ use flotilla_testkit::until;
 use flotilla_tests::binaries;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Ended, ended, flotilla};
+use serde_json::json;
 use tempfile::TempDir;
 
 /// In the form that `export` prints.
@@ -50,7 +51,10 @@ async fn an_export_recreates_a_cluster_and_a_second_apply_changes_nothing() {
     assert_eq!(first.run("apply - --prune", &exported).succeeded().out, "");
 
     let empty = "topics: {}\nqueues: {}\nschedules: {}\nschema_compatibility: backward\nschemas: {}\nacls: []\nquotas: []\n";
+    first.run("queue send emails waiting", "").succeeded();
     let pruned = first.run("apply - --prune --yes", empty).succeeded();
+    // The deletion of the topic does not list the job again.
+    assert_eq!(pruned.out.matches("1 job of queue emails").count(), 1, "{pruned:?}");
     assert!(pruned.errors.contains("schema unit@2 is not pruned"), "{pruned:?}");
     first.run("schema delete total --permanent --yes", "").succeeded();
     first.run("apply - --prune --yes", empty).succeeded();
@@ -62,7 +66,120 @@ async fn an_export_recreates_a_cluster_and_a_second_apply_changes_nothing() {
     let second = Node::start().await;
     second.run("apply -", &exported).succeeded();
     assert_eq!(second.run("export", "").succeeded().out, exported);
-    assert_eq!(second.run("apply - --prune", &exported).succeeded().out, "");
+    assert_eq!(second.run("apply - --prune --dry-run", &exported).succeeded().out, "");
+
+    // An edited definition is the registry's next version, which remains the latest if the edit is reverted.
+    let schema = |name| {
+        format!(
+            "schemas: {{s: {{compatibility: none, versions: [{{format: avro, definition: '\"{name}\"'}}]}}}}"
+        )
+    };
+    second.run("apply -", &schema("int")).succeeded();
+    assert!(second.run("apply -", &schema("long")).succeeded().out.starts_with("+ schema s@2\n"));
+    assert!(second.run("apply -", &schema("int")).succeeded().errors.contains("s@2 is not in the file"));
+}
+
+/// A key of [`FILE`] with its value, and the line of the diff if `--prune` resets it.
+const RESETS: &[(&str, &str)] = &[
+    ("cleanup: compact", "cleanup: compact -> delete (default)"),
+    ("retention: 1h", "retention: 1h -> 7d (default)"),
+    ("schema_subject: total", "schema_subject: total -> none (default)"),
+    ("'1e3': 'null'", r#"labels: {"1e3":"null"} -> {} (default)"#),
+    ("lease: 2m", "lease: 2m -> 30s (default)"),
+    ("order: key", "order: key -> none (default)\n    ! this will end the order by key of queue billing"),
+    ("max_rate: 50/s", "max_rate: 50/s -> unlimited (default)"),
+    ("zone: Europe/Berlin", "zone: Europe/Berlin -> UTC (default)"),
+    ("value:\n      base64: /w==", r#"value: {"base64":"/w=="} -> none (default)"#),
+    ("expire_after: 1h", "expire_after: 1h -> none (default)"),
+    ("compatibility: full", "compatibility: full -> none (default)"),
+    ("owner: sales", "owner: sales -> none (default)"),
+    ("deny:\n  - delete", "deny: [\"delete\"] -> [] (default)\n    ! this will stop denying billing"),
+    ("fetch: 5MiB", "fetch: 5MiB -> unlimited (default)"),
+];
+
+/// A file that names one key, and the only text of the export that it replaces.
+const UPDATES: &[[&str; 3]] = &[
+    ["topics: {'010': {partitions: 2}}", "'010':\n    partitions: 1", "'010':\n    partitions: 2"],
+    ["topics: {no: {labels: {a: b}}}", "'null'\n", "'null'\n      a: b\n"],
+    ["topics: {no: {<<: {retention: 2h}}}", "retention: 1h", "retention: 2h"],
+    ["queues: {billing: {lease: 3m}}", "lease: 2m", "lease: 3m"],
+    ["queues: {billing: {topics: [no], max_rate: unlimited}}", "    max_rate: 50/s\n", ""],
+    [
+        "queues: {emails: {dead_letter_topic: 'null'}}",
+        "attempts: 1\n",
+        "attempts: 1\n    dead_letter_topic: 'null'\n",
+    ],
+    ["queues: {emails: {dead_letter_topic: ''}}", "    dead_letter_topic: 'null'\n", ""],
+    ["schedules: {nightly: {cron: 0 4 * * *}}", "0 3 *", "0 4 *"],
+    ["schedules: {nightly: {zone: Asia/Tokyo}}", "Europe/Berlin", "Asia/Tokyo"],
+    ["schedules: {nightly: {every: 1d}}", "cron: 0 4 * * *\n    zone: Asia/Tokyo", "every: 1d"],
+    ["schedules: {nightly: {value: 'null'}}", "value:\n      base64: /w==", "value: 'null'"],
+    ["schemas: {unit: {owner: finance}}", "sales", "finance"],
+    ["acls: [{principal: billing, resource: topic:no, allow: [read]}]", "  - kafka:write\n", ""],
+    ["acls: [{principal: billing, resource: topic:no, deny: []}]", "  deny:\n  - delete\n", ""],
+    ["quotas: [{principal: billing, requests: 7}]", "requests: 100", "requests: 7"],
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_changes_only_what_it_names_and_deletes_only_what_was_confirmed() {
+    let node = Node::start().await;
+    let export = || node.run("export", "").succeeded().out;
+    node.run("apply -", FILE).succeeded();
+    node.run("produce no --key a", "1\n2\n").succeeded();
+    for (entry, reset) in RESETS {
+        let null = format!("{}: null", entry.split(':').next().unwrap());
+        let [omitted, null] = ["", &null].map(|replacement| FILE.replacen(entry, replacement, 1));
+        for file in [&omitted, &null] {
+            assert_eq!(node.run("apply -", file).succeeded().out, "", "{entry}");
+            let unconfirmed = node.run("apply - --prune", file);
+            assert!(unconfirmed.code == Some(2) && unconfirmed.out.contains(reset), "{unconfirmed:?}");
+        }
+        assert_eq!(export(), FILE, "{entry}");
+        node.run("apply - --prune --yes", &omitted).succeeded();
+        assert_eq!(node.run("apply - --prune --dry-run", &null).succeeded().out, "", "{entry}");
+        node.run("apply -", FILE).succeeded();
+    }
+    let mut expected = FILE.to_owned();
+    for [file, old, new] in UPDATES {
+        node.run("apply -", file).succeeded();
+        assert!(expected.contains(old), "{old}");
+        expected = expected.replacen(old, new, 1);
+        assert_eq!(export(), expected, "{file}");
+    }
+
+    // Both jobs have survived, and a filter that excludes them needs a confirmation.
+    let filtered = "queues: {billing: {filter: key == \"b\"}}";
+    let unconfirmed = node.run("apply - -o jsonl", filtered);
+    let row: serde_json::Value = serde_json::from_str(&unconfirmed.out).unwrap();
+    let effect = ["kind", "name", "count"].map(|key| &row["effects"][0][key]);
+    assert_eq!(
+        (unconfirmed.code, json!(effect)),
+        (Some(2), json!(["jobs", "billing", 2])),
+        "{unconfirmed:?}"
+    );
+    assert_eq!(export(), expected);
+    node.run("apply - --yes", filtered).succeeded();
+
+    // Each of two changes keeps the job, so no dry run lists it, and the second is refused.
+    node.run("apply -", "queues: {held: , owner: }\ntopics: {ledger: }").succeeded();
+    node.run("queue send held job", "").succeeded();
+    node.run("produce ledger", "record\n").succeeded();
+    until("the record to be older than the retention", async || {
+        let listed = node.run("apply - --dry-run", "topics: {ledger: {retention: 1s}}").out;
+        if listed.contains("1 record of topic ledger") { Ok(()) } else { Err(listed) }
+    })
+    .await;
+    assert_eq!(node.run("apply -", "topics: {ledger: {retention: 1s}}").code, Some(2));
+    let both = "topics: {held: {retention: 1s}}\nqueues: {held: {hold_retention: false}}";
+    let stopped = node.run("apply - --yes", both);
+    assert!(stopped.code == Some(1) && stopped.errors.contains("only 1 of 2 requests"), "{stopped:?}");
+    let repeated = node.run("apply -", both);
+    assert!(repeated.code == Some(2) && repeated.out.contains("1 job of queue held"), "{repeated:?}");
+    assert!(node.run("queue receive held -n 1 --ack", "").succeeded().out.contains("job"));
+
+    // The node has created this topic for its queue.
+    node.run("queue delete owner --yes", "").succeeded();
+    assert!(!export().contains("  owner:\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,7 +197,7 @@ async fn a_file_that_cannot_be_applied_changes_nothing() {
     let before = node.run("export", "").succeeded().out;
     // Each file first declares a valid change.
     for (rest, flags, expected) in [
-        ("topics: {no: {partitions: 2}}", "", "cannot decrease"),
+        ("topics: {no: {partitions: 2}}", "", "expected at least the current count, 3"),
         ("topics: {a: {replication_factor: 3}}", "", "exceeds the number of nodes"),
         ("topics: {}", " --prune --yes", "would delete topic emails"),
         (
@@ -89,6 +206,14 @@ async fn a_file_that_cannot_be_applied_changes_nothing() {
             "cannot store dead letters",
         ),
         ("queues: {}\nschedules: {}\ntopics: {}", " --prune --yes", "which consumer group analytics uses"),
+        ("topics: {'010': {retention: 1d}}", "", "use compact+delete"),
+        ("queues: {a: {backoff: 1h}}", "", "backoff"),
+        ("topics: {b: }\nqueues: {a: {topics: [b], backoff: 1h}}", "", "backoff"),
+        ("queues: {billing: {fair_by: 'header:a'}}", "", "fair_by"),
+        ("queues: {analytics: {topics: [read]}}", "", "analytics"),
+        ("schedules: {s: {topic: emails}}", "", "either `cron`"),
+        ("schedules: {s: {every: 1h}}", "", "has a `topic`"),
+        ("schemas: {new: {owner: a}}", "", "has no versions"),
         ("queues: {a: {topics: [b]}}", "", "topic b does not exist"),
         ("queues: {a: {}}\nschedules: {s: {topic: a, cron: '0 24 * * *'}}", "", "at position 3"),
         ("schemas: {total: {versions: [{format: avro, definition: '\"int\"'}]}}", "", "not full compatible"),

@@ -1,9 +1,11 @@
 //! The section `acls`.
 
-use super::plan::{Fields, Plan, Step};
-use super::reader::{Object, Result, Section, invalid, parsed};
+use super::plan::{Fields, Plan};
+use super::reader::{Keys, Object, Result, Section, invalid, parsed, refused};
 use super::state::{Caller, Security};
-use flotilla_export::yaml::document::{Node, NodeId};
+use flotilla_client::Admin;
+use flotilla_client::admin::Change;
+use flotilla_export::yaml::document::{Line, Node};
 use flotilla_input::access::principals::reject_token;
 use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect};
 use flotilla_types::{Permission, ResourceClass, ResourcePattern};
@@ -11,20 +13,23 @@ use std::collections::BTreeMap;
 
 const EFFECTS: [(&str, Effect); 2] = [("allow", Effect::Allow), ("deny", Effect::Deny)];
 
-/// The operations that are allowed and denied, by principal and resource.
-type Rules = BTreeMap<(String, ResourcePattern), [AclOperations; 2]>;
+/// The operations that are allowed and denied.
+type Lists = [AclOperations; 2];
+/// By principal and resource.
+type Rules = BTreeMap<(String, ResourcePattern), Lists>;
 
 pub(super) struct Rule {
-    at: NodeId,
+    at: Line,
     key: (String, ResourcePattern),
-    operations: [AclOperations; 2],
+    operations: Lists,
+    given: Keys,
 }
 
 impl Rule {
     pub(super) fn parse(node: &Node) -> Result<Self> {
         let object = Object::new(node, &["principal", "resource", "allow", "deny"])?;
         let principal: String = object.required("principal", str::parse)?;
-        reject_token(&principal).map_err(|why| invalid(node.id, why))?;
+        reject_token(&principal).map_err(|why| invalid(node.at, why))?;
         let (key, mut operations) =
             ((principal, object.required("resource", str::parse)?), [AclOperations::default(); 2]);
         for ((name, _), all) in EFFECTS.into_iter().zip(&mut operations) {
@@ -32,11 +37,11 @@ impl Rule {
                 *all = all.and(parsed("operation", operation, str::parse)?);
             }
         }
-        if acls(&key, operations).next().is_none() {
-            return Err(invalid(node.id, "the ACL has no operations; list them under `allow` or `deny`"));
+        if object.node("allow").or(object.node("deny")).is_none() {
+            return Err(invalid(node.at, "the ACL has no operations; list them under `allow` or `deny`"));
         }
-        acls(&key, operations).try_for_each(|acl| acl.check()).map_err(|why| invalid(node.id, why))?;
-        Ok(Self { at: node.id, key, operations })
+        acls(&key, operations).try_for_each(|acl| acl.check()).map_err(|why| invalid(node.at, why))?;
+        Ok(Self { at: node.at, key, operations, given: object.given() })
     }
 
     pub(super) fn name(&self) -> String {
@@ -48,7 +53,7 @@ fn name_of((principal, resource): &(String, ResourcePattern)) -> String {
     format!("{principal} {resource}")
 }
 
-fn acls(key: &(String, ResourcePattern), operations: [AclOperations; 2]) -> impl Iterator<Item = Acl> {
+fn acls(key: &(String, ResourcePattern), operations: Lists) -> impl Iterator<Item = Acl> {
     let each = EFFECTS.into_iter().zip(operations).filter(|(_, operations)| !operations.is_empty());
     each.map(|((_, effect), operations)| Acl {
         principal: key.0.clone(),
@@ -67,7 +72,7 @@ fn rules(security: &Security) -> Rules {
     rules
 }
 
-fn with_operations(fields: Fields, [allowed, denied]: [AclOperations; 2]) -> Fields {
+fn with_operations(fields: Fields, [allowed, denied]: Lists) -> Fields {
     fields.with("allow", allowed.names()).with("deny", denied.names())
 }
 
@@ -79,21 +84,38 @@ pub(super) fn export(security: &Security) -> Vec<Fields> {
 }
 
 /// Plans one commit, which must be the last step because it may restrict the caller.
-pub(super) fn plan(security: &Security, section: &Section<Rule>, plan: &mut Plan) -> Result<()> {
-    let (before, mut changes) = (rules(security), AclChanges::default());
+pub(super) async fn plan(
+    admin: &Admin,
+    security: &Security,
+    section: &Section<Rule>,
+    plan: &mut Plan,
+) -> Result<()> {
+    let (before, mut all, mut effects) = (rules(security), AclChanges::default(), Vec::new());
     let mut after = before.clone();
     let fields = |operations| with_operations(Fields::default(), operations);
-    for rule in &section.items {
-        let old = after.insert(rule.key.clone(), rule.operations);
-        plan.differs("acl", &rule.name(), old.map(fields), fields(rule.operations));
-    }
-    after.retain(|key, _| {
-        section.items.iter().any(|rule| rule.key == *key) || !plan.deletes("acl", &name_of(key))
-    });
-    for (from, to, list) in [(&before, &after, &mut changes.remove), (&after, &before, &mut changes.add)] {
-        for (key, [allowed, denied]) in from {
-            let other = to.get(key).copied().unwrap_or_default();
-            list.extend(acls(key, [allowed.without(other[0]), denied.without(other[1])]));
+    let declared = section.items.iter().map(|rule| (&rule.key, Some(rule)));
+    let undeclared = before.keys().filter(|key| section.items.iter().all(|rule| rule.key != **key));
+    for (key, rule) in declared.chain(undeclared.map(|key| (key, None))) {
+        let old = before.get(key).copied().unwrap_or_default();
+        let new = match rule {
+            Some(Rule { operations, given, .. }) if before.contains_key(key) || *operations != old => {
+                let (current, new) = (before.get(key).copied().map(fields), (fields(*operations), given));
+                let changed = plan.declare(("acl", &name_of(key)), current, new).unwrap_or_default();
+                [0, 1]
+                    .map(|list| if changed.contains(&EFFECTS[list].0) { operations[list] } else { old[list] })
+            }
+            None if plan.deletes("acl", &name_of(key)) => Default::default(),
+            _ => old,
+        };
+        if new != old {
+            let only = |a: Lists, b: Lists| acls(key, [a[0].without(b[0]), a[1].without(b[1])]).collect();
+            // A dry run of each entry attributes the effects to it.
+            let own = AclChanges { add: only(new, old), remove: only(old, new) };
+            all.add.extend(own.add.clone());
+            all.remove.extend(own.remove.clone());
+            let at = rule.map_or(section.at, |rule| rule.at);
+            effects.extend(plan.dry_run(admin, &Change::Acls(own)).await.map_err(refused(at))?);
+            after.insert(key.clone(), new);
         }
     }
     let is_demoted =
@@ -119,8 +141,8 @@ pub(super) fn plan(security: &Security, section: &Section<Rule>, plan: &mut Plan
         }
         _ => {}
     }
-    if changes != AclChanges::default() {
-        plan.steps.push((section.at, Step::ChangeAcls(changes)));
+    if all != AclChanges::default() {
+        plan.push(section.at, Change::Acls(all), &effects);
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! `flotilla apply`: prints how a cluster differs from a definition file, and removes the differences.
 
 use super::file::File;
-use super::plan::{Change, Plan, Step, VersionKey};
+use super::plan::{Difference, Plan, Step, VersionKey};
 use super::reader::refused;
 use super::state::State;
 use crate::args::OutputArgument;
-use crate::confirm::{confirm, outdated};
+use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::output::{Column, Output, Shape};
 use crate::session::Session;
@@ -20,12 +20,13 @@ use std::collections::BTreeMap;
 /// `flotilla apply`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The whole file is validated before the first change. A declared object gets the default of each \
-setting that the file omits. If the command is interrupted, run it again.
+    after_help = "Only the keys that the file has are changed; null counts as omitted. Before the first change, the \
+file is validated and the effects are listed, such as the records or jobs that would be deleted. A change with an effect \
+that was not listed is refused, even with --yes. If the command stops early, run it again.
 
 Examples:
   flotilla apply cluster.yaml
-  # Check for drift, including objects that the file does not declare
+  # Check for drift, including the keys and objects that the file omits
   flotilla apply cluster.yaml --dry-run --prune"
 )]
 pub struct Arguments {
@@ -35,10 +36,10 @@ pub struct Arguments {
     /// Print the differences without changing anything (exit code 9 if there are any)
     #[arg(long)]
     dry_run: bool,
-    /// Also delete the objects that the file does not declare, of each kind whose section it has
+    /// Also reset omitted keys, and delete undeclared objects of each kind whose section the file has
     #[arg(long)]
     prune: bool,
-    /// Do not prompt for confirmation before deleting
+    /// Confirm the listed deletions, resets and effects without a prompt
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -51,8 +52,9 @@ pub(crate) const CHANGE: Shape = Shape {
         Column::new("action", "CREATE, UPDATE or DELETE"),
         Column::new("kind", "topic, queue, queue topic, schedule, subject, schema, setting, acl or quota"),
         Column::new("name", "name of the object"),
-        Column::new("before", "previous values of the keys that change, except defaults"),
-        Column::new("after", "new values of the keys that change, except defaults"),
+        Column::new("before", "previous values of the keys that change"),
+        Column::new("after", "new values of the keys that change"),
+        Column::new("effects", "what the change deletes, and the protections that it ends"),
     ],
 };
 
@@ -61,73 +63,65 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     let file = File::read(&arguments.file)?;
     let definitions = file.parse()?;
     let admin = session.client().await?.admin();
-    let prepare = async || {
-        let state = State::load(session, &admin).await?;
-        let warning = match state.check_complete() {
-            Err(why) if arguments.prune => {
-                return Err(Failed::NotAllowed(format!("--prune must see all objects, but {why}")));
-            }
-            Err(why) => Some(format!("objects that you may not read appear as changes, because {why}")),
-            Ok(warning) => warning,
-        };
-        let planned = definitions.plan(&admin, &state, arguments.prune).await;
-        let mut plan = planned.map_err(|problem| file.locate(problem))?;
-        plan.warnings.extend(warning);
-        // A recreated topic has another id.
-        let deleted = state.topics.into_iter().filter(|(name, _)| plan.is_deleted("topic", name));
-        let ids: Vec<String> = deleted.map(|(_, found)| found.topic.topic_id).collect();
-        Ok((plan, ids))
+    let state = State::load(session, &admin).await?;
+    let warning = match state.check_complete() {
+        Err(why) if arguments.prune => {
+            return Err(Failed::NotAllowed(format!("--prune must see all objects, but {why}")));
+        }
+        Err(why) => Some(format!("objects that you may not read appear as changes, because {why}")),
+        Ok(warning) => warning,
     };
-    let (mut plan, ids) = prepare().await?;
+    let mut plan = definitions.plan(&admin, &state, arguments.prune).await.map_err(|why| file.locate(why))?;
     if printer.format == Output::Table {
-        print_result(&plan.changes.iter().map(Change::to_text).collect::<String>())?;
+        print_result(&plan.differences.iter().map(Difference::to_text).collect::<String>())?;
     } else {
-        printer.list(plan.changes.iter().map(Change::to_row).collect())?;
+        printer.list(plan.differences.iter().map(Difference::to_row).collect())?;
     }
-    warn_all(std::mem::take(&mut plan.warnings));
+    warn_all(plan.warnings.drain(..).chain(warning));
     let is_verbose = session.shows_progress() && !printer.format.is_json();
     if plan.undeclared > 0 && is_verbose {
-        eprintln!(
-            "{} not in the file; only --prune deletes objects",
-            counted_as(plan.undeclared as u64, "object is", "objects are")
-        );
+        let objects = counted_as(plan.undeclared as u64, "object is", "objects are");
+        eprintln!("{objects} not in the file; only --prune deletes objects");
     }
-    let count = plan.changes.len();
+    if plan.incomplete > 0 && is_verbose && !plan.prunes {
+        let objects = counted_as(plan.incomplete as u64, "object has", "objects have");
+        eprintln!("{objects} values that the file omits; only --prune resets them");
+    }
+    let count = plan.differences.len();
     if arguments.dry_run && count > 0 {
         return Err(Failed::Drift(format!(
             "the cluster differs from the file in {}",
             counted(count, "object")
         )));
     }
-    if !arguments.yes && plan.deletions().next().is_some() {
-        confirm(&deletion_prompt(&plan), false)?;
-        let (current, current_ids) = prepare().await?;
-        if current.changes != plan.changes || current_ids != ids {
-            return Err(outdated("the cluster changed"));
-        }
-        plan = current;
+    if let Some(prompt) = prompt(&plan) {
+        confirm(&prompt, arguments.yes)?;
     }
     execute(&admin, &file, plan).await?;
-    if is_verbose {
-        eprintln!(
-            "{}",
-            if count == 0 {
-                "no changes".to_owned()
-            } else {
-                format!("applied {}", counted(count, "change"))
-            }
-        );
+    match count {
+        _ if !is_verbose => {}
+        0 => eprintln!("no changes"),
+        _ => eprintln!("applied {}", counted(count, "change")),
     }
     Ok(())
 }
 
-fn deletion_prompt(plan: &Plan) -> String {
+/// What the user must confirm, if anything.
+fn prompt(plan: &Plan) -> Option<String> {
     let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
-    plan.deletions().for_each(|change| *kinds.entry(change.kind).or_default() += 1);
-    let records = if kinds.contains_key("topic") { ", including all records of the topics" } else { "" };
+    plan.deletions().for_each(|deleted| *kinds.entry(deleted.kind).or_default() += 1);
     let noun = |kind| if kind == "acl" { "ACL" } else { kind };
-    let counts: Vec<String> = kinds.into_iter().map(|(kind, count)| counted(count, noun(kind))).collect();
-    format!("delete {}{records}", counts.join(", "))
+    let mut parts: Vec<_> =
+        kinds.into_iter().map(|(kind, count)| format!("delete {}", counted(count, noun(kind)))).collect();
+    if plan.prunes && plan.incomplete > 0 {
+        parts.push(format!("reset the omitted keys of {}", counted(plan.incomplete, "object")));
+    }
+    let effects = plan.differences.iter().flat_map(|difference| &difference.effects);
+    let mut implied = effects.filter(|effect| effect.needs_confirmation);
+    // A long error would be cut before its remedy.
+    parts.extend(implied.by_ref().take(3).map(ToString::to_string));
+    parts.extend(implied.next().map(|_| "have the other listed effects".to_owned()));
+    (!parts.is_empty()).then(|| parts.join(", "))
 }
 
 async fn execute(admin: &Admin, file: &File, Plan { steps, mut versions, .. }: Plan) -> Result<(), Failed> {
@@ -135,7 +129,7 @@ async fn execute(admin: &Admin, file: &File, Plan { steps, mut versions, .. }: P
     for (done, (at, step)) in steps.into_iter().enumerate() {
         if let Err(error) = send(admin, step, &mut versions).await {
             warn(&format!(
-                "only {done} of {total} requests were applied; correct the error and run the command again"
+                "only {done} of {total} requests were applied; run the command again for the others"
             ));
             return Err(file.locate(refused(at)(error)));
         }
@@ -163,26 +157,12 @@ async fn send(
         Step::CreateTopic(topic, settings) => {
             admin.create_topic_with(&topic, &settings, false).await.map(drop)
         }
-        Step::UpdateTopic(name, update, settings) => {
-            admin.update_topic_with(&name, &update, &settings, false).await.map(drop)
-        }
-        Step::SetReplicationFactor(name, factor) => {
-            admin.set_replication_factor(&name, factor, false).await.map(drop)
-        }
-        Step::PutQueue(name, topics, policy, changes) => {
-            admin.update_queue_group_with(&name, &topics, &policy, &changes).await.map(drop)
-        }
-        Step::PutSchedule(spec) => admin.replace_schedule(&spec, false).await.map(drop),
         Step::PauseSchedule(name, true) => admin.pause_schedule(&name).await.map(drop),
         Step::PauseSchedule(name, false) => admin.resume_schedule(&name).await.map(drop),
-        Step::SetQuota(entity, limits) => admin.set_quota_entry(&entity, limits).await,
-        Step::DeleteSchedule(name) => admin.delete_schedule(&name).await,
-        Step::LeaveTopic(group, topic) => admin.delete_group_offsets(&group, &topic, &[]).await.map(drop),
-        Step::DeleteQueue(name) => admin.delete_group(&name, false).await,
-        Step::DeleteTopic(name) => admin.delete_topic(&name).await,
         Step::DeleteSchema(subject, version) => admin.delete_schema(&subject, version, Deletion::Soft).await,
-        Step::ChangeAcls(changes) => {
-            admin.change_acls(&changes).await.map(|nodes| warnings::of_unreachable(&nodes))
-        }
+        Step::Change(change, confirmed) => admin
+            .change(&change, confirmed)
+            .await
+            .map(|changed| warnings::of_unreachable(&changed.unreached_nodes)),
     }
 }

@@ -13,7 +13,7 @@ use crate::args::path;
 use crate::exit::Failed;
 use flotilla_client::Admin;
 use flotilla_client::admin::Compatibility;
-use flotilla_export::yaml::document::{self, Content, Entry, Node, NodeId};
+use flotilla_export::yaml::document::{self, Content, Entry, Line, Node};
 use std::collections::BTreeSet;
 use std::io::Read;
 
@@ -28,11 +28,11 @@ pub(super) struct File {
 
 pub(super) struct Definitions {
     /// The first section without a value, which may be the end of a truncated file.
-    bare: Option<(NodeId, String)>,
+    bare: Option<(Line, String)>,
     topics: Option<Section<Topic>>,
     queues: Option<Section<Queue>>,
     schedules: Option<Section<Schedule>>,
-    compatibility: Option<(NodeId, Compatibility)>,
+    compatibility: Option<(Line, Compatibility)>,
     schemas: Option<Section<Subject>>,
     acls: Option<Section<Rule>>,
     quotas: Option<Section<Quota>>,
@@ -63,13 +63,13 @@ impl File {
 
     pub(super) fn parse(&self) -> Result<Definitions, Failed> {
         let root = document::parse(&self.text)
-            .map_err(|(line, why)| Failed::Input(format!("{}:{line}: {why}", self.name)))?;
+            .map_err(|(Line(line), why)| Failed::Input(format!("{}:{line}: {why}", self.name)))?;
         Definitions::parse(&root).map_err(|problem| self.locate(problem))
     }
 
     /// Starts the message with `FILE:LINE`, which editors and CI systems turn into links.
     pub(super) fn locate(&self, Problem { at, failed }: Problem) -> Failed {
-        let place = format!("{}:{}", self.name, document::line(&self.text, at));
+        let place = format!("{}:{}", self.name, at.0);
         match failed {
             Failed::Cluster(error) => error.context(place).into(),
             other => Failed::Input(format!("{place}: {other}")),
@@ -81,21 +81,22 @@ impl Definitions {
     fn parse(root: &Node) -> Result<Self> {
         if !matches!(&root.content, Content::Map(entries) if !entries.is_empty()) {
             return Err(invalid(
-                root.id,
+                root.at,
                 format!("expected a mapping with any of the keys {}", SECTIONS.join(", ")),
             ));
         }
         let root = Object::new(root, SECTIONS)?;
         let compatibility = root.optional("schema_compatibility", str::parse)?;
-        let mut sections = SECTIONS.iter().filter_map(|key| root.entry(key));
+        let mut sections =
+            SECTIONS.iter().filter(|key| **key != "schema_compatibility").filter_map(|key| root.entry(key));
         Ok(Self {
             bare: sections
                 .find(|entry| reader::is_null(&entry.value))
-                .map(|entry| (entry.id, entry.key.clone())),
+                .map(|entry| (entry.at, entry.key.clone())),
             topics: by_name(root.entry("topics"), Topic::parse)?,
             queues: by_name(root.entry("queues"), Queue::parse)?,
             schedules: by_name(root.entry("schedules"), Schedule::parse)?,
-            compatibility: root.entry("schema_compatibility").map(|entry| entry.id).zip(compatibility),
+            compatibility: root.entry("schema_compatibility").map(|entry| entry.at).zip(compatibility),
             schemas: by_name(root.entry("schemas"), Subject::parse)?,
             acls: listed(root.entry("acls"), Rule::parse, Rule::name)?,
             quotas: listed(root.entry("quotas"), Quota::parse, Quota::name)?,
@@ -113,7 +114,9 @@ impl Definitions {
         let mut plan = Plan { prunes, ..Plan::default() };
         if let Some((at, level)) = self.compatibility {
             let fields = |level: Compatibility| Fields::default().with("level", level.name());
-            if plan.differs("setting", "schema_compatibility", state.compatibility.map(fields), fields(level))
+            if plan
+                .compare("setting", "schema_compatibility", state.compatibility.map(fields), fields(level))
+                .is_some()
             {
                 plan.steps.push((at, Step::SetGlobalCompatibility(level)));
             }
@@ -122,15 +125,18 @@ impl Definitions {
         let schemas = schemas::plan(state, items(self.schemas.as_ref()), global, &mut plan)?;
 
         let mut declared = items(self.topics.as_ref()).to_vec();
-        let implying = || items(self.queues.as_ref()).iter().filter(|queue| queue.implies_topic);
-        for Queue { at, name, .. } in implying() {
+        let implying = || items(self.queues.as_ref()).iter().filter(|queue| queue.topics.is_empty());
+        // --prune returns an existing queue to the topic of its name. The node creates the topic of a new queue.
+        for Queue { at, name, .. } in
+            implying().filter(|queue| prunes && state.queues.contains_key(&queue.name))
+        {
             if !state.topics.contains_key(name) && declared.iter().all(|topic| topic.name != *name) {
                 declared.push(Topic::with_defaults(*at, name)?);
             }
         }
-        let topics = topics::plan(admin, state, &declared, &mut plan).await?;
+        let mut topics = topics::plan(admin, state, &declared, &mut plan).await?;
         schemas::check_topics(&declared, &schemas)?;
-        let queues = queues::plan(admin, (state, &topics), self.queues.as_ref(), &mut plan).await?;
+        let queues = queues::plan(admin, (state, &mut topics), self.queues.as_ref(), &mut plan).await?;
         let scheduled = schedules::plan(admin, (state, &topics), self.schedules.as_ref(), &mut plan).await?;
 
         if let Some(section) = &self.topics {
@@ -141,33 +147,33 @@ impl Definitions {
         if let Some(section) = &self.schemas {
             schemas::prune(state, section, &topics, &mut plan)?;
         }
-        self.plan_security(state, &mut plan)?;
+        self.plan_security(admin, state, &mut plan).await?;
         Ok(plan)
     }
 
-    fn plan_security(&self, state: &State, plan: &mut Plan) -> Result<()> {
+    async fn plan_security(&self, admin: &Admin, state: &State, plan: &mut Plan) -> Result<()> {
+        let (acls, quotas) = (self.acls.as_ref(), self.quotas.as_ref());
         match &state.security {
             Ok(security) => {
-                self.quotas.iter().for_each(|section| quotas::plan(security, section, plan));
-                self.acls.iter().try_for_each(|section| acls::plan(security, section, plan))
+                if let Some(section) = quotas {
+                    quotas::plan(admin, security, section, plan).await?;
+                }
+                if let Some(section) = acls {
+                    acls::plan(admin, security, section, plan).await?;
+                }
             }
             Err(denial) => {
-                let acls =
-                    self.acls.as_ref().filter(|section| !section.items.is_empty()).map(|section| section.at);
-                let quotas = self
-                    .quotas
-                    .as_ref()
-                    .filter(|section| !section.items.is_empty())
-                    .map(|section| section.at);
-                if let Some(at) = acls.or(quotas) {
+                let sections =
+                    [acls.map(|it| (it.at, it.items.len())), quotas.map(|it| (it.at, it.items.len()))];
+                if let Some((at, _)) = sections.into_iter().flatten().find(|(_, count)| *count > 0) {
                     return Err(Problem { at, failed: denial.clone().into() });
                 }
-                if plan.prunes && (self.acls.is_some() || self.quotas.is_some()) {
+                if plan.prunes && sections != [None; 2] {
                     plan.warnings.push(format!("ACLs and quotas are not pruned: {}", denial.message()));
                 }
-                Ok(())
             }
         }
+        Ok(())
     }
 }
 
@@ -178,7 +184,7 @@ fn items<T>(section: Option<&Section<T>>) -> &[T] {
 fn by_name<T>(entry: Option<&Entry>, parse: fn(&Entry) -> Result<T>) -> Result<Option<Section<T>>> {
     let Some(entry) = entry else { return Ok(None) };
     let items = reader::entries(&entry.value)?.iter().map(parse).collect::<Result<_>>()?;
-    Ok(Some(Section { at: entry.id, items }))
+    Ok(Some(Section { at: entry.at, items }))
 }
 
 fn listed<T>(
@@ -191,9 +197,9 @@ fn listed<T>(
     for node in reader::list(&entry.value)? {
         let item = parse(node)?;
         if !names.insert(name(&item)) {
-            return Err(invalid(node.id, format!("duplicate entry for {}; merge the two", name(&item))));
+            return Err(invalid(node.at, format!("duplicate entry for {}; merge the two", name(&item))));
         }
         items.push(item);
     }
-    Ok(Some(Section { at: entry.id, items }))
+    Ok(Some(Section { at: entry.at, items }))
 }

@@ -1,208 +1,213 @@
 //! The section `queues`.
 
-use super::plan::{Fields, Plan, Step};
+use super::plan::{Fields, Plan};
 use super::reader::{Object, Result, Section, invalid, parsed, refused};
-use super::state::State;
-use super::topics::Topics;
-use crate::exit::is_not_found;
-use crate::queue::fields::{self, Field};
+use super::state::{State, is_denied};
+use super::topics::{Topic, Topics};
+use crate::queue::fields::Field;
 use crate::queue::settings::canonical_text;
 use flotilla_client::Admin;
-use flotilla_client::queue::admin::{DeleteOptions, QueueChanges, QueueGroup, QueuePolicy, QueueSettings};
-use flotilla_export::yaml::document::{Entry, NodeId};
+use flotilla_client::admin::Change;
+use flotilla_client::queue::admin::{QueueChanges, QueueGroup, QueuePolicy, QueueSettings};
+use flotilla_export::yaml::document::{Entry, Line};
 use flotilla_types::queue_settings::Setting;
-use flotilla_types::{Reason, TopicName, dead_letter, name};
+use flotilla_types::{TopicName, dead_letter, name};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of `max_attempts` in the API.
 const MAX_DELIVERIES: &str = "max_deliveries";
+const DEAD_LETTER_TOPIC: &str = "dead_letter_topic";
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Queue {
-    pub at: NodeId,
+    pub at: Line,
     pub name: String,
-    topics: BTreeSet<String>,
-    /// Whether `topics` is omitted, so that the queue also declares the topic of its name.
-    pub implies_topic: bool,
-    policy: QueuePolicy,
-    /// The settings that differ from their defaults.
-    settings: BTreeMap<&'static str, String>,
+    /// Empty if the key is omitted. The default is the topic of the queue's name.
+    pub topics: BTreeSet<String>,
+    /// The canonical text of each policy field and setting that is given.
+    values: BTreeMap<&'static str, String>,
+}
+
+/// The policy fields and the settings, each with its default.
+fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
+    Field::all().map(Field::name_and_default).chain(Setting::all().map(|info| (info.name, info.default)))
+}
+
+fn field(key: &str) -> Option<Field> {
+    Field::all().find(|field| field.name_and_default().0 == key)
 }
 
 impl Queue {
     pub(super) fn parse(entry: &Entry) -> Result<Self> {
-        let (at, name) = (entry.id, entry.key.clone());
-        name::check_id(&name).map_err(|why| invalid(at, format!("queue {name:?}: {why}")))?;
-        let keys =
-            Field::all().map(|field| field.name_and_default().0).chain(Setting::all().map(|info| info.name));
-        let object = Object::new(
-            &entry.value,
-            &["topics", MAX_DELIVERIES].into_iter().chain(keys).collect::<Vec<_>>(),
-        )?;
-        let implies_topic = object.node("topics").is_none();
-        let mut topics: BTreeSet<String> = implies_topic.then(|| name.clone()).into_iter().collect();
+        let mut queue = Self { at: entry.at, name: entry.key.clone(), ..Self::default() };
+        let failed = |why: &str| invalid(entry.at, format!("queue {:?}: {why}", entry.key));
+        name::check_id(&queue.name).map_err(|why| failed(&why.to_string()))?;
+        let known: Vec<_> =
+            ["topics", MAX_DELIVERIES].into_iter().chain(keys().map(|(key, _)| key)).collect();
+        let object = Object::new(&entry.value, &known)?;
         for topic in object.list("topics")? {
-            topics.insert(parsed("topic", topic, TopicName::new)?.to_string());
+            queue.topics.insert(parsed("topic", topic, TopicName::new)?.to_string());
         }
-        if topics.is_empty() {
-            return Err(invalid(
-                at,
-                format!("queue {name} has no topics; omit the key for a topic of that name"),
-            ));
+        if queue.topics.is_empty() && object.node("topics").is_some() {
+            return Err(failed("the list of topics is empty; omit the key for a topic of that name"));
         }
-        let (mut policy, mut settings) = (QueuePolicy::default(), BTreeMap::new());
-        if object.node(MAX_DELIVERIES).and(object.node("max_attempts")).is_some() {
-            return Err(invalid(
-                at,
-                format!("queue {name}: set only one of max_attempts and {MAX_DELIVERIES}"),
-            ));
+        let has_alias = object.node(MAX_DELIVERIES).is_some();
+        if has_alias && object.node("max_attempts").is_some() {
+            return Err(failed("set only one of max_attempts and max_deliveries"));
         }
-        object.optional(MAX_DELIVERIES, |text| Field::MaxDeliveries.set(&mut policy, text))?;
-        for field in Field::all() {
-            object.optional(field.name_and_default().0, |text| field.set(&mut policy, text))?;
-        }
-        for info in Setting::all() {
-            let parse = |text: &str| match text == info.default {
-                true => Ok(None),
-                false => {
-                    canonical_text(&Setting::parse(info.name, Some(text)).map_err(|why| why.to_string())?)
-                }
+        for (key, default) in keys() {
+            let mut policy = QueuePolicy::default();
+            let parse = |text: &str| match field(key) {
+                _ if text == default => Ok(Some(text.to_owned())),
+                Some(field) => field.set(&mut policy, text).map(|()| field.text(&policy)),
+                None => canonical_text(&Setting::parse(key, Some(text)).map_err(|why| why.to_string())?),
             };
-            let text = object.optional(info.name, parse)?.flatten().filter(|text| text != info.default);
-            settings.extend(text.map(|text| (info.name, text)));
+            let written = if has_alias && key == "max_attempts" { MAX_DELIVERIES } else { key };
+            queue.values.extend(object.optional(written, parse)?.flatten().map(|text| (key, text)));
         }
-        fields::check(&policy, |name| settings.get(name).cloned())
-            .map_err(|why| invalid(at, format!("queue {name}: {why}")))?;
-        Ok(Self { at, name, topics, implies_topic, policy, settings })
+        Ok(queue)
     }
 
     fn of((group, settings): &(QueueGroup, QueueSettings)) -> Self {
-        let changed = Setting::all().filter_map(|info| {
-            Some((info.name, settings.get(info.name).filter(|text| text != info.default)?))
-        });
+        let text = |key| field(key).map_or_else(|| settings.get(key), |field| field.text(&group.policy));
         Self {
-            at: NodeId::default(),
+            at: Line::default(),
             name: group.group_id.clone(),
             topics: group.topics.iter().cloned().collect(),
-            implies_topic: false,
-            policy: group.policy.clone(),
-            settings: changed.collect(),
+            values: keys().filter_map(|(key, _)| Some((key, text(key)?))).collect(),
         }
     }
 
+    /// `None` for the default.
+    fn get(&self, key: &str) -> Option<&str> {
+        self.values.get(key).map(String::as_str).filter(|text| !keys().any(|known| known == (key, text)))
+    }
+
     fn fields(&self) -> Fields {
-        let is_default = self.topics.iter().eq([&self.name]);
-        let mut fields = Fields::default().with("topics", (!is_default).then_some(&self.topics));
-        for field in Field::all() {
-            let (name, default) = field.name_and_default();
-            fields = fields.with_setting(name, field.text(&self.policy).filter(|text| text != default));
-        }
-        self.settings
-            .iter()
-            .fold(fields, |fields, (name, text)| fields.with_setting(name, Some(text.clone())))
+        let topics =
+            Fields::default().with_value("topics", json!(self.topics), self.topics.iter().eq([&self.name]));
+        keys().fold(topics, |fields, (key, default)| {
+            let text = self.get(key).or((!default.is_empty()).then_some(default));
+            fields.with_setting(key, text, self.get(key).is_none())
+        })
     }
 
     /// Its topics and their dead-letter topics, each with the description of this queue.
     pub(super) fn uses(&self) -> impl Iterator<Item = (String, String)> {
-        let configured = self.policy.dead_letter_topic.as_deref();
-        let both =
-            move |topic: &String| [topic.clone(), dead_letter::topic_name(configured, topic, &self.name)];
-        self.topics.iter().flat_map(both).map(|topic| (topic, format!("queue {}", self.name)))
+        let letters = |topic| dead_letter::topic_name(self.get(DEAD_LETTER_TOPIC), topic, &self.name);
+        let both = self.topics.iter().flat_map(move |topic| [topic.clone(), letters(topic)]);
+        both.map(|topic| (topic, format!("queue {}", self.name)))
     }
 
-    fn check_topics(&self, topics: &Topics) -> Result<()> {
-        let letters =
-            self.policy.dead_letter_topic.as_ref().filter(|_| !self.settings.contains_key("dead_letters"));
-        if let Some(name) =
-            letters.filter(|name| topics.get(*name).is_some_and(|topic| topic.settings.is_compacted()))
-        {
-            let why =
-                format!("queue {}: topic {name} is compacted, so it cannot store dead letters", self.name);
-            return Err(invalid(self.at, why));
-        }
-        for name in &self.topics {
-            let why = match topics.get(name) {
-                None => "does not exist; declare it under `topics`",
-                Some(topic)
-                    if topic.settings.is_compacted() && !self.settings.contains_key("hold_retention") =>
-                {
-                    "is compacted, which requires `hold_retention: false`"
+    /// The request that sets the `changed` keys and adds `topics`.
+    fn change(&self, is_new: bool, changed: &[&str], topics: Vec<String>) -> Result<Change> {
+        let (mut policy, mut settings, mut reset) =
+            (QueuePolicy::default(), QueueChanges::default(), Vec::new());
+        for key in changed {
+            match (field(key), self.get(key)) {
+                (Some(field), None) => reset.push(field.path()),
+                (Some(field), Some(text)) => {
+                    field.set(&mut policy, text).map_err(|why| invalid(self.at, why))?;
                 }
-                Some(_) => continue,
-            };
-            return Err(invalid(self.at, format!("queue {}: topic {name} {why}", self.name)));
+                (None, text) => settings = settings.set(key, text).map_err(|why| invalid(self.at, why))?,
+            }
         }
-        Ok(())
+        let name = self.name.clone();
+        Ok(match is_new {
+            true => Change::CreateQueue { name, topics, policy, settings, topic: None },
+            false => Change::UpdateQueue { name, topics, policy, reset, settings },
+        })
+    }
+
+    /// The node's dry run does not see the topics that the plan creates or compacts.
+    fn check_topics(&self, topics: &Topics) -> Result<()> {
+        let is_compacted = |name: &str| topics.get(name).is_some_and(|topic| topic.settings.is_compacted());
+        let failed =
+            |name: &str, why| Err(invalid(self.at, format!("queue {}: topic {name} {why}", self.name)));
+        if let Some(name) = self.get(DEAD_LETTER_TOPIC).filter(|name| is_compacted(name)) {
+            return failed(name, "is compacted, so it cannot store dead letters");
+        }
+        self.topics.iter().try_for_each(|name| match topics.get(name) {
+            None => failed(name, "does not exist; declare it under `topics`"),
+            Some(_) if is_compacted(name) && self.get("hold_retention").is_none() => {
+                failed(name, "is compacted, which requires `hold_retention: false`")
+            }
+            Some(_) => Ok(()),
+        })
     }
 }
 
-/// A group whose topics were all deleted cannot be created.
 pub(super) fn export(state: &State) -> BTreeMap<&String, Fields> {
-    let queues = state.queues.iter().filter(|(_, (group, _))| !group.topics.is_empty());
-    queues.map(|(name, found)| (name, Queue::of(found).fields())).collect()
+    state.queues.iter().map(|(name, found)| (name, Queue::of(found).fields())).collect()
 }
 
-/// Returns the queues that exist after the plan.
+/// Returns the queues that exist after the plan, and adds the topics that are created with them.
 pub(super) async fn plan(
     admin: &Admin,
-    (state, topics): (&State, &Topics),
+    (state, topics): (&State, &mut Topics),
     section: Option<&Section<Queue>>,
     plan: &mut Plan,
 ) -> Result<Vec<Queue>> {
     let mut existing: BTreeMap<_, _> =
         state.queues.iter().map(|(name, found)| (name, Queue::of(found))).collect();
     let Some(section) = section else { return Ok(existing.into_values().collect()) };
+    // Another queue may read the topic that is created with one.
+    let (implying, others): (Vec<_>, Vec<_>) =
+        section.items.iter().partition(|queue| queue.topics.is_empty());
     let mut remaining = Vec::new();
-    for queue in &section.items {
-        let Queue { at, name, .. } = queue;
+    for queue @ Queue { at, name, .. } in implying.into_iter().chain(others) {
         let before = existing.remove(name);
-        let extra: Vec<String> = before.iter().flat_map(|before| &before.topics - &queue.topics).collect();
-        let mut after = queue.clone();
-        after.topics.extend(extra.iter().cloned());
-        if plan.differs("queue", name, before.as_ref().map(Queue::fields), after.fields()) {
-            queue.check_topics(topics)?;
-            if before.is_none() {
-                // A consumer group may have the name.
-                if let Some(error) = admin.queue_group(name).await.err().filter(|error| !is_not_found(error))
-                {
-                    return Err(refused(*at)(error));
-                }
-            }
-            let mut changes = QueueChanges::default();
-            for info in Setting::all() {
-                let text = queue.settings.get(info.name);
-                if text != before.as_ref().and_then(|before| before.settings.get(info.name)) {
-                    changes =
-                        changes.set(info.name, text.map(String::as_str)).map_err(|why| invalid(*at, why))?;
-                }
-            }
-            let topics = queue.topics.iter().cloned().collect();
-            plan.steps.push((*at, Step::PutQueue(name.clone(), topics, queue.policy.clone(), changes)));
+        let old_topics = before.as_ref().map(|before| before.topics.clone()).unwrap_or_default();
+        let mut declared = queue.topics.clone();
+        if declared.is_empty() {
+            declared =
+                if before.is_none() || plan.prunes { [name.clone()].into() } else { old_topics.clone() };
         }
-        for topic in extra {
+        let creates_topic = before.is_none() && queue.topics.is_empty();
+        if creates_topic && !topics.contains_key(name) {
+            topics.insert(name.clone(), Topic::with_defaults(*at, name)?);
+            plan.compare("topic", name, None, Fields::default());
+        }
+        let merge = |base: Option<&Queue>| {
+            let values = base.into_iter().chain([queue]).flat_map(|source| source.values.clone()).collect();
+            Queue { topics: &declared | &old_topics, values, ..queue.clone() }
+        };
+        let (mut after, changed) = plan.declare_with(("queue", name), before.as_ref(), merge, Queue::fields);
+        if let Some(changed) = changed {
+            after.check_topics(topics)?;
+            let added: Vec<String> =
+                (&declared - &old_topics).into_iter().filter(|_| !creates_topic).collect();
+            let is_ready = |topic: &&String| {
+                let found = state.topics.get(*topic).map(|found| found.settings.is_compacted());
+                found == Some(topics[*topic].settings.is_compacted())
+            };
+            let ready: Vec<String> = added.iter().filter(is_ready).cloned().collect();
+            // Until one of its topics exists, the node validates a new queue with the topic of its name instead.
+            let has_substitute = before.is_none() && ready.is_empty() && !creates_topic;
+            let is_usable = TopicName::new(name).is_ok() && !state.topics.contains_key(name);
+            let effects = match plan.dry_run(admin, &after.change(before.is_none(), &changed, ready)?).await {
+                Err(error) if has_substitute && (!is_usable || is_denied(&error)) => Vec::new(),
+                result => result.map_err(refused(*at))?,
+            };
+            plan.push(*at, after.change(before.is_none(), &changed, added)?, &effects);
+        }
+        for topic in &old_topics - &declared {
             if plan.deletes("queue topic", &format!("{name} {topic}")) {
                 after.topics.remove(&topic);
-                plan.steps.push((*at, Step::LeaveTopic(name.clone(), topic)));
+                let change = Change::DeleteOffsets { group: name.clone(), topic, partitions: Vec::new() };
+                plan.request(admin, *at, change).await?;
             }
         }
         remaining.push(after);
     }
     for (name, queue) in existing {
-        if !plan.deletes("queue", name) {
+        if plan.deletes("queue", name) {
+            // Unlike the deletion of a queue, this keeps the topics, which their own section governs.
+            plan.request(admin, section.at, Change::DeleteGroup { group: name.clone(), force: false })
+                .await?;
+        } else {
             remaining.push(queue);
-            continue;
-        }
-        let mut options = DeleteOptions::default();
-        options.dry_run = true;
-        match admin.delete_queue(name, options).await {
-            Err(error) if error.reason() == Some(Reason::NonEmptyGroup) => {
-                return Err(invalid(
-                    section.at,
-                    format!("--prune cannot delete queue {name}; stop its workers first"),
-                ));
-            }
-            // Unlike that call, the step keeps the topics, which their own section governs.
-            _ => plan.steps.push((section.at, Step::DeleteQueue(name.clone()))),
         }
     }
     Ok(remaining)

@@ -1,17 +1,20 @@
 //! The section `quotas`.
 
-use super::plan::{Fields, Plan, Step};
-use super::reader::{Object, Result, Section, invalid};
+use super::plan::{Fields, Plan};
+use super::reader::{Keys, Object, Result, Section, invalid};
 use super::state::Security;
-use flotilla_export::yaml::document::{Node, NodeId};
+use flotilla_client::Admin;
+use flotilla_client::admin::Change;
+use flotilla_export::yaml::document::{Line, Node};
 use flotilla_input::access::principals::reject_token;
 use flotilla_input::quota;
-use flotilla_types::quota::{QuotaEntity, QuotaEntry, QuotaLimits};
+use flotilla_types::quota::{QuotaChange, QuotaEntity, QuotaEntry, QuotaLimits};
 
 pub(super) struct Quota {
-    at: NodeId,
+    at: Line,
     entity: QuotaEntity,
     limits: QuotaLimits,
+    given: Keys,
 }
 
 impl Quota {
@@ -22,17 +25,16 @@ impl Quota {
         let checked = reject_token(&entity.principal)
             .and(reject_token(&entity.client_id))
             .and_then(|()| entity.check());
-        checked.map_err(|why| invalid(node.id, why))?;
+        checked.map_err(|why| invalid(node.at, why))?;
         let options = [
             object.optional("produce", quota::bytes)?,
             object.optional("fetch", quota::bytes)?,
             object.optional("requests", quota::requests)?,
         ];
-        let limits = quota::limits(&entity, options);
-        if options.iter().all(Option::is_none) || limits == QuotaLimits::default() {
-            return Err(invalid(node.id, "the quota has no limit; set `produce`, `fetch` or `requests`"));
+        if options.iter().all(Option::is_none) {
+            return Err(invalid(node.at, "the quota has no limit; set `produce`, `fetch` or `requests`"));
         }
-        Ok(Self { at: node.id, entity, limits })
+        Ok(Self { at: node.at, limits: quota::limits(&entity, options), entity, given: object.given() })
     }
 
     pub(super) fn name(&self) -> String {
@@ -41,8 +43,10 @@ impl Quota {
 }
 
 fn with_limits(fields: Fields, entity: &QuotaEntity, limits: QuotaLimits) -> Fields {
-    let options = quota::options(entity, limits).into_iter();
-    options.fold(fields, |fields, (name, text)| fields.with_setting(name, Some(text)))
+    let explicit = quota::options(entity, limits);
+    quota::NAMES.into_iter().zip(quota::texts(limits)).fold(fields, |fields, (name, text)| {
+        fields.with_setting(name, Some(&text), explicit.iter().all(|(other, _)| *other != name))
+    })
 }
 
 pub(super) fn export(security: &Security) -> Vec<Fields> {
@@ -58,20 +62,33 @@ pub(super) fn export(security: &Security) -> Vec<Fields> {
     security.quotas.iter().map(fields).collect()
 }
 
-pub(super) fn plan(security: &Security, section: &Section<Quota>, plan: &mut Plan) {
-    for declared @ Quota { at, entity, limits } in &section.items {
+pub(super) async fn plan(
+    admin: &Admin,
+    security: &Security,
+    section: &Section<Quota>,
+    plan: &mut Plan,
+) -> Result<()> {
+    let change = |entity: &QuotaEntity, limits, kept| {
+        Change::Quota(QuotaChange { entity: entity.clone(), limits, kept })
+    };
+    for declared @ Quota { at, entity, limits, given } in &section.items {
         let fields = |limits| with_limits(Fields::default(), entity, limits);
-        let before =
-            security.quotas.iter().find(|(other, _)| other == entity).map(|(_, limits)| fields(*limits));
-        if plan.differs("quota", &declared.name(), before, fields(*limits)) {
-            plan.steps.push((*at, Step::SetQuota(entity.clone(), *limits)));
+        let before = security.quotas.iter().find(|(other, _)| other == entity).map(|(_, old)| fields(*old));
+        let exists = before.is_some();
+        // The cluster does not store a quota that inherits all limits.
+        if (exists || *limits != QuotaLimits::default())
+            && let Some(changed) = plan.declare(("quota", &declared.name()), before, (fields(*limits), given))
+        {
+            let kept = quota::NAMES.map(|name| exists && !changed.contains(&name));
+            plan.request(admin, *at, change(entity, *limits, kept)).await?;
         }
     }
     for (entity, _) in &security.quotas {
         if section.items.iter().all(|quota| quota.entity != *entity)
             && plan.deletes("quota", &entity.to_string())
         {
-            plan.steps.push((section.at, Step::SetQuota(entity.clone(), QuotaLimits::default())));
+            plan.request(admin, section.at, change(entity, QuotaLimits::default(), [false; 3])).await?;
         }
     }
+    Ok(())
 }

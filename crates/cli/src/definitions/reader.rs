@@ -1,58 +1,62 @@
 //! Reads the values of a definition file, with errors that point to their node.
 
 use crate::exit::Failed;
-use flotilla_export::yaml::document::{Content, Entry, Node, NodeId};
-use std::collections::BTreeMap;
+use flotilla_export::yaml::document::{Content, Entry, Line, Node};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 /// Why a part of the file cannot be applied.
 #[derive(Debug)]
 pub(super) struct Problem {
-    pub at: NodeId,
+    pub at: Line,
     pub failed: Failed,
 }
 
 pub(super) type Result<T, E = Problem> = std::result::Result<T, E>;
 
-pub(super) fn invalid(at: NodeId, message: impl Display) -> Problem {
+pub(super) fn invalid(at: Line, message: impl Display) -> Problem {
     Problem { at, failed: Failed::Input(message.to_string()) }
 }
 
 /// Attributes the error of a request to a node.
-pub(super) fn refused(at: NodeId) -> impl Fn(flotilla_client::Error) -> Problem {
+pub(super) fn refused(at: Line) -> impl Fn(flotilla_client::Error) -> Problem {
     move |error| Problem { at, failed: error.into() }
 }
 
 /// The objects of one kind. If the file does not have their section, they are neither changed nor pruned.
 pub(super) struct Section<T> {
-    pub at: NodeId,
+    pub at: Line,
     pub items: Vec<T>,
 }
+
+/// The keys of an object that have a value in the file.
+pub(super) type Keys = BTreeSet<String>;
 
 pub(super) fn text(node: &Node) -> Result<&str> {
     match &node.content {
         Content::Text(text) => Ok(text),
-        _ => Err(invalid(node.id, "expected a single value; quote text that starts with { or [")),
+        Content::Null => Err(invalid(node.at, "expected a value; quote the text null")),
+        _ => Err(invalid(node.at, "expected a single value; quote text that starts with { or [")),
     }
 }
 
 pub(super) fn is_null(node: &Node) -> bool {
-    matches!(&node.content, Content::Text(text) if ["", "~", "null"].contains(&text.as_str()))
+    matches!(node.content, Content::Null)
 }
 
 pub(super) fn list(node: &Node) -> Result<&[Node]> {
     match &node.content {
         Content::List(items) => Ok(items),
-        _ if is_null(node) => Ok(&[]),
-        _ => Err(invalid(node.id, "expected a list, such as [a, b]")),
+        Content::Null => Ok(&[]),
+        _ => Err(invalid(node.at, "expected a list, such as [a, b]")),
     }
 }
 
 pub(super) fn entries(node: &Node) -> Result<&[Entry]> {
     match &node.content {
         Content::Map(entries) => Ok(entries),
-        _ if is_null(node) => Ok(&[]),
-        _ => Err(invalid(node.id, "expected a mapping of `key: value` entries")),
+        Content::Null => Ok(&[]),
+        _ => Err(invalid(node.at, "expected a mapping of `key: value` entries")),
     }
 }
 
@@ -64,13 +68,13 @@ pub(super) fn parsed<T, E: Display>(
 ) -> Result<T> {
     let text = text(node)?;
     parse(text).map_err(|why| {
-        invalid(node.id, format!("{name} is {:?}: {why}", flotilla_types::text::abbreviate(text, 80)))
+        invalid(node.at, format!("{name} is {:?}: {why}", flotilla_types::text::abbreviate(text, 80)))
     })
 }
 
-/// A mapping with a fixed set of keys.
+/// A mapping with a fixed set of keys. A key whose value is null counts as omitted.
 pub(super) struct Object<'a> {
-    at: NodeId,
+    at: Line,
     entries: &'a [Entry],
 }
 
@@ -79,19 +83,24 @@ impl<'a> Object<'a> {
     pub(super) fn new(node: &'a Node, keys: &[&str]) -> Result<Self> {
         let entries = entries(node)?;
         match entries.iter().find(|entry| !keys.contains(&entry.key.as_str())) {
-            Some(Entry { id, key, .. }) => {
-                Err(invalid(*id, format!("unknown key {key:?}, expected one of {}", keys.join(", "))))
+            Some(Entry { at, key, .. }) => {
+                Err(invalid(*at, format!("unknown key {key:?}, expected one of {}", keys.join(", "))))
             }
-            None => Ok(Self { at: node.id, entries }),
+            None => Ok(Self { at: node.at, entries }),
         }
     }
 
+    pub(super) fn given(&self) -> Keys {
+        self.entries.iter().filter(|entry| !is_null(&entry.value)).map(|entry| entry.key.clone()).collect()
+    }
+
+    /// Unlike the other methods, it finds a null.
     pub(super) fn entry(&self, key: &str) -> Option<&'a Entry> {
         self.entries.iter().find(|entry| entry.key == key)
     }
 
     pub(super) fn node(&self, key: &str) -> Option<&'a Node> {
-        self.entry(key).map(|entry| &entry.value)
+        self.entry(key).map(|entry| &entry.value).filter(|node| !is_null(node))
     }
 
     pub(super) fn optional<T, E: Display>(
@@ -120,13 +129,12 @@ impl<'a> Object<'a> {
         self.node(key).map_or(Ok(&[]), list)
     }
 
-    /// Empty if the key is missing.
-    pub(super) fn entries(&self, key: &str) -> Result<&'a [Entry]> {
-        self.node(key).map_or(Ok(&[]), entries)
+    /// The entries that are not null.
+    pub(super) fn entries(&self, key: &str) -> Result<impl Iterator<Item = &'a Entry> + use<'a>> {
+        Ok(self.node(key).map_or(Ok(&[][..]), entries)?.iter().filter(|entry| !is_null(&entry.value)))
     }
 
     pub(super) fn labels(&self) -> Result<BTreeMap<String, String>> {
-        let label = |entry: &Entry| Ok((entry.key.clone(), text(&entry.value)?.to_owned()));
-        self.entries("labels")?.iter().map(label).collect()
+        self.entries("labels")?.map(|entry| Ok((entry.key.clone(), text(&entry.value)?.to_owned()))).collect()
     }
 }

@@ -1,17 +1,18 @@
 //! The section `schedules`.
 
 use super::plan::{Fields, Plan, Step};
-use super::reader::{Object, Result, Section, invalid, refused, text};
+use super::reader::{Keys, Object, Result, Section, invalid, refused, text};
 use super::state::State;
 use super::topics::Topics;
 use crate::args::positive_duration;
 use crate::exit::is_not_found;
 use crate::json::inline;
 use bytes::Bytes;
+use flotilla_client::admin::Change;
 use flotilla_client::partitioner::partition_for;
 use flotilla_client::queue::admin::{Recurrence, ScheduleSpec};
 use flotilla_client::{Admin, Header};
-use flotilla_export::yaml::document::{Content, Entry, Node, NodeId};
+use flotilla_export::yaml::document::{Content, Entry, Line, Node};
 use flotilla_types::{PartitionId, TopicName, duration};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -19,26 +20,36 @@ use std::collections::BTreeMap;
 const KEYS: &[&str] =
     &["topic", "cron", "zone", "every", "key", "value", "headers", "partition", "expire_after", "paused"];
 
+const INCOMPLETE: &str = "a schedule has a `topic`, and either `cron` with an optional `zone`, or `every`";
+
 pub(super) struct Schedule {
-    at: NodeId,
+    at: Line,
+    /// An omitted topic or cron expression is empty.
     spec: ScheduleSpec,
     /// If it is omitted, an operator's pause remains.
     paused: Option<bool>,
+    given: Keys,
 }
 
 impl Schedule {
     pub(super) fn parse(entry: &Entry) -> Result<Self> {
-        let (at, object) = (entry.id, Object::new(&entry.value, KEYS)?);
-        let rule = (object.optional("cron", str::parse)?, object.optional("zone", str::parse)?);
-        let recurrence = match (rule, object.optional("every", positive_duration)?) {
-            ((Some(expression), zone), None) => {
-                Recurrence::Cron { expression, zone: zone.unwrap_or("UTC".to_owned()) }
+        let (at, object) = (entry.at, Object::new(&entry.value, KEYS)?);
+        let mut given = object.given();
+        let recurrence = match object.optional("every", positive_duration)? {
+            None => Recurrence::Cron {
+                expression: object.text("cron")?,
+                zone: object.optional("zone", str::parse)?.unwrap_or("UTC".to_owned()),
+            },
+            Some(_) if given.contains("cron") || given.contains("zone") => {
+                return Err(invalid(at, INCOMPLETE));
             }
-            ((None, None), Some(interval)) => Recurrence::Every(interval),
-            _ => return Err(invalid(at, "a schedule has either `cron` with an optional `zone`, or `every`")),
+            Some(interval) => Recurrence::Every(interval),
         };
-        let mut spec =
-            ScheduleSpec::new(&entry.key, object.required("topic", TopicName::new)?.as_str(), recurrence);
+        // These are always compared: `complete` fills them in, and an interval has no zone.
+        let zone = given.contains("every").then_some("zone");
+        given.extend(["topic", "cron", "every", "paused"].into_iter().chain(zone).map(str::to_owned));
+        let topic = object.optional("topic", TopicName::new)?.map(|topic| topic.to_string());
+        let mut spec = ScheduleSpec::new(&entry.key, topic.unwrap_or_default(), recurrence);
         spec.key = object.node("key").map(bytes).transpose()?;
         spec.value = object.node("value").map(bytes).transpose()?;
         spec.partition = object.optional("partition", str::parse)?.map(PartitionId);
@@ -48,7 +59,24 @@ impl Schedule {
             let value = header.node("value").map(bytes).transpose()?.unwrap_or_default();
             spec.headers.push(Header { key: header.required("key", str::parse)?, value });
         }
-        Ok(Self { at, spec, paused: object.optional("paused", str::parse)? })
+        Ok(Self { at, spec, paused: object.optional("paused", str::parse)?, given })
+    }
+
+    /// Takes the omitted keys that have no default from the existing schedule.
+    fn complete(&self, current: Option<&ScheduleSpec>) -> Option<ScheduleSpec> {
+        let mut spec = self.spec.clone();
+        if spec.topic.is_empty() {
+            spec.topic.clone_from(&current?.topic);
+        }
+        match (&mut spec.recurrence, current.map(|current| &current.recurrence)) {
+            (Recurrence::Cron { expression, .. }, old) if expression.is_empty() => match old? {
+                Recurrence::Cron { expression: old, .. } => expression.clone_from(old),
+                _ if self.given.contains("zone") => return None,
+                every @ Recurrence::Every(_) => spec.recurrence = every.clone(),
+            },
+            _ => {}
+        }
+        Some(spec)
     }
 }
 
@@ -64,21 +92,24 @@ fn bytes(node: &Node) -> Result<Bytes> {
 }
 
 fn fields(spec: &ScheduleSpec, paused: bool) -> Fields {
-    let fields = Fields::default().with("topic", &spec.topic);
-    let fields = match &spec.recurrence {
-        Recurrence::Every(interval) => fields.with("every", duration::format(*interval)),
-        Recurrence::Cron { expression, zone } => fields
-            .with("cron", expression)
-            .with("zone", Some(zone).filter(|zone| !["", "UTC"].contains(&zone.as_str()))),
+    let (cron, zone, every) = match &spec.recurrence {
+        Recurrence::Cron { expression, zone } => {
+            (Some(expression), if zone.is_empty() { "UTC" } else { zone }, None)
+        }
+        Recurrence::Every(interval) => (None, "UTC", Some(duration::format(*interval))),
     };
     let header = |header: &Header| json!({ "key": header.key, "value": inline(Some(&header.value)) });
-    fields
+    Fields::default()
+        .with("topic", &spec.topic)
+        .with("cron", cron)
+        .with_value("zone", zone.into(), zone == "UTC")
+        .with("every", every)
         .with("key", inline(spec.key.as_deref()))
         .with("value", inline(spec.value.as_deref()))
         .with("headers", spec.headers.iter().map(header).collect::<Vec<_>>())
         .with("partition", spec.partition)
         .with("expire_after", spec.expire_after.map(duration::format))
-        .with("paused", paused.then_some(true))
+        .with_value("paused", paused.into(), !paused)
 }
 
 /// Omits a partition that the key or the name selects, so that the schedule can still follow its key.
@@ -103,68 +134,69 @@ pub(super) async fn plan(
     section: Option<&Section<Schedule>>,
     plan: &mut Plan,
 ) -> Result<Vec<(String, String)>> {
-    let mut remaining: BTreeMap<_, _> =
-        state.schedules.iter().map(|(name, found)| (name, &found.spec)).collect();
-    if let Some(section) = section {
-        for Schedule { at, spec, paused } in &section.items {
-            let (name, current) = (&spec.name, state.schedules.get(&spec.name));
-            let was_paused = current.is_some_and(|current| current.paused);
-            let paused = paused.unwrap_or(was_paused);
-            let mut before = current.map(|current| current.spec.clone());
-            if let Some(before) = &mut before {
-                before.partition.take_if(|_| spec.partition.is_none());
-            }
-            if before.as_ref().map(|before| fields(before, paused)) != Some(fields(spec, paused)) {
-                validate(admin, (state, topics), *at, spec).await?;
-                plan.steps.push((*at, Step::PutSchedule(spec.clone())));
-            }
-            if paused != was_paused {
-                plan.steps.push((*at, Step::PauseSchedule(name.clone(), paused)));
-            }
-            plan.differs(
-                "schedule",
-                name,
-                before.map(|before| fields(&before, was_paused)),
-                fields(spec, paused),
-            );
-            remaining.insert(name, spec);
+    let mut remaining = BTreeMap::new();
+    for declared @ Schedule { at, spec: ScheduleSpec { name, .. }, given, .. } in
+        section.iter().flat_map(|section| &section.items)
+    {
+        let current = state.schedules.get(name);
+        let spec =
+            declared.complete(current.map(|found| &found.spec)).ok_or_else(|| invalid(*at, INCOMPLETE))?;
+        let paused = declared.paused.unwrap_or(current.is_some_and(|found| found.paused));
+        let before = current.cloned().map(|mut found| {
+            found.spec.partition.take_if(|_| spec.partition.is_none());
+            fields(&found.spec, found.paused)
+        });
+        let changed =
+            plan.declare(("schedule", name), before, (fields(&spec, paused), given)).unwrap_or_default();
+        remaining.insert(name, spec.topic.clone());
+        if changed.iter().any(|key| *key != "paused") {
+            put(admin, (state, topics), (*at, spec), &changed, plan).await?;
         }
-        for name in state.schedules.keys() {
-            if section.items.iter().all(|declared| declared.spec.name != *name)
-                && plan.deletes("schedule", name)
-            {
-                plan.steps.push((section.at, Step::DeleteSchedule(name.clone())));
-                remaining.remove(name);
-            }
+        if changed.contains(&"paused") {
+            plan.steps.push((*at, Step::PauseSchedule(name.clone(), paused)));
         }
     }
-    Ok(remaining.into_iter().map(|(name, spec)| (spec.topic.clone(), format!("schedule {name}"))).collect())
+    for (name, found) in &state.schedules {
+        match section {
+            _ if remaining.contains_key(name) => {}
+            Some(section) if plan.deletes("schedule", name) => {
+                plan.request(admin, section.at, Change::DeleteSchedule { name: name.clone() }).await?;
+            }
+            _ => remaining.extend([(name, found.spec.topic.clone())]),
+        }
+    }
+    Ok(remaining.into_iter().map(|(name, topic)| (topic, format!("schedule {name}"))).collect())
 }
 
-async fn validate(
+async fn put(
     admin: &Admin,
     (state, topics): (&State, &Topics),
-    at: NodeId,
-    spec: &ScheduleSpec,
+    (at, spec): (Line, ScheduleSpec),
+    changed: &[&str],
+    plan: &mut Plan,
 ) -> Result<()> {
-    let ScheduleSpec { name, topic, .. } = spec;
-    let Some(count) = topics.get(topic).and_then(|topic| topic.partitions) else {
-        return Err(invalid(
-            at,
-            format!("schedule {name}: topic {topic} does not exist; declare it under `topics`"),
-        ));
-    };
-    if let Some(partition) = spec.partition.filter(|partition| partition.get() >= count) {
-        return Err(invalid(
-            at,
-            format!("schedule {name}: partition is {partition}, expected 0 to {}", count - 1),
-        ));
+    let failed = |why: String| invalid(at, format!("schedule {}: {why}", spec.name));
+    let missing = || failed(format!("topic {} does not exist; declare it under `topics`", spec.topic));
+    let count = topics.get(&spec.topic).ok_or_else(missing)?.partitions;
+    if let Some((partition, count)) =
+        spec.partition.zip(count).filter(|(partition, count)| partition.get() >= *count)
+    {
+        return Err(failed(format!("partition is {partition}, expected 0 to {}", count - 1)));
     }
-    // The plan may add the partition, or the topic. The cluster validates the rule before it looks for the topic.
+    let is_kept = |field: &&str| match *field {
+        "recurrence" => !changed.contains(&"cron") && !changed.contains(&"every"),
+        "partition" => spec.partition.is_none(),
+        key => !changed.contains(&key),
+    };
+    let all = ["topic", "partition", "recurrence", "zone", "key", "value", "headers", "expire_after"];
+    let kept: Vec<String> = all.into_iter().filter(is_kept).map(str::to_owned).collect();
+    // The plan may add the partition, or the topic. The node validates the rule before it looks for the topic.
     let mut trial = spec.clone();
     trial.partition = None;
-    match admin.replace_schedule(&trial, true).await {
-        Err(error) if is_not_found(&error) && !state.topics.contains_key(topic) => Ok(()),
-        result => result.map(drop).map_err(refused(at)),
-    }
+    let effects = match plan.dry_run(admin, &Change::PutSchedule { spec: trial, kept: kept.clone() }).await {
+        Err(error) if is_not_found(&error) && !state.topics.contains_key(&spec.topic) => Vec::new(),
+        result => result.map_err(refused(at))?,
+    };
+    plan.push(at, Change::PutSchedule { spec, kept }, &effects);
+    Ok(())
 }

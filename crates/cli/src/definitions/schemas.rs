@@ -4,31 +4,32 @@
 //! subject from 1, and they are matched to registered ones by their content.
 
 use super::plan::{Fields, Plan, Step, VersionKey};
-use super::reader::{Object, Result, Section, invalid, parsed};
+use super::reader::{Keys, Object, Result, Section, invalid, parsed};
 use super::state::State;
 use super::topics::{Topic, Topics};
 use crate::schema::registry::api_format;
 use flotilla_client::admin::{
     Compatibility, NewSchema, RegisteredSchema, Subject as Settings, SubjectUpdate,
 };
-use flotilla_export::yaml::document::{Entry, Node, NodeId};
+use flotilla_export::yaml::document::{Entry, Line, Node};
 use flotilla_schema::{Format, Reference, Schema, Strictness};
 use flotilla_types::SubjectName;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) struct Subject {
-    at: NodeId,
+    at: Line,
     name: String,
     compatibility: Option<Compatibility>,
     owner: String,
     description: String,
+    given: Keys,
     versions: Vec<Version>,
 }
 
 #[derive(Clone)]
 struct Version {
-    at: NodeId,
+    at: Line,
     /// `None` for a format that only the cluster knows.
     format: Option<Format>,
     definition: String,
@@ -42,22 +43,13 @@ type Registry = BTreeMap<VersionKey, Version>;
 
 impl Subject {
     pub(super) fn parse(entry: &Entry) -> Result<Self> {
-        let (at, name) = (entry.id, entry.key.clone());
+        let (at, name) = (entry.at, entry.key.clone());
         SubjectName::new(&name).map_err(|why| invalid(at, why))?;
         let object = Object::new(&entry.value, &["compatibility", "owner", "description", "versions"])?;
         let versions = object.list("versions")?.iter().map(Version::parse).collect::<Result<Vec<_>>>()?;
-        if versions.is_empty() {
-            return Err(invalid(at, format!("subject {name} has no versions; list at least one")));
-        }
         let (owner, description) = (object.text("owner")?, object.text("description")?);
-        Ok(Self {
-            at,
-            name,
-            compatibility: object.optional("compatibility", str::parse)?,
-            owner,
-            description,
-            versions,
-        })
+        let compatibility = object.optional("compatibility", str::parse)?;
+        Ok(Self { at, name, compatibility, owner, description, given: object.given(), versions })
     }
 
     fn keys(&self) -> impl Iterator<Item = VersionKey> {
@@ -77,10 +69,10 @@ impl Version {
         };
         let reference = |entry: &Entry| Ok((entry.key.clone(), parsed(&entry.key, &entry.value, key)?));
         Ok(Self {
-            at: node.id,
+            at: node.at,
             format: Some(object.required("format", format)?),
             definition: object.required("definition", str::parse)?,
-            references: object.entries("references")?.iter().map(reference).collect::<Result<_>>()?,
+            references: object.entries("references")?.map(reference).collect::<Result<_>>()?,
             labels: object.labels()?,
         })
     }
@@ -89,7 +81,7 @@ impl Version {
         let references =
             schema.references.iter().map(|to| (to.name.clone(), (to.subject.clone(), to.version)));
         Self {
-            at: NodeId::default(),
+            at: Line::default(),
             format: Format::ALL.into_iter().find(|format| api_format(*format) == schema.format),
             definition: schema.definition.clone(),
             references: references.collect(),
@@ -187,19 +179,30 @@ pub(super) fn plan<'a>(
         subjects.iter().flat_map(|subject| subject.keys().zip(subject.versions.clone())).collect();
     let (mut compiled, mut pending, mut last_steps) = (BTreeMap::new(), Vec::new(), Vec::new());
     for subject in subjects {
-        let Subject { at, name, compatibility, owner, description, .. } = subject;
+        let Subject { at, name, compatibility, owner, description, given, versions } = subject;
         let current = state.subjects.get(name).map(|(settings, _)| settings);
+        if versions.is_empty() && (current.is_none() || plan.prunes) {
+            return Err(invalid(*at, format!("subject {name} has no versions; list at least one")));
+        }
         // The history of a new subject may have been registered under other levels.
         let is_import = current.is_none_or(|settings| own_level(settings) == Some(Compatibility::None));
         let fields = subject_fields(*compatibility, owner, description);
-        if plan.differs("subject", name, current.map(settings_fields), fields) {
-            let update =
-                SubjectUpdate::default().compatibility(*compatibility).owner(owner).description(description);
+        if let Some(changed) = plan.declare(("subject", name), current.map(settings_fields), (fields, given))
+        {
+            // A new subject always needs its level, because the plan may register its history with `none`.
+            let keys = changed.into_iter().chain(current.is_none().then_some("compatibility"));
+            let update = keys.fold(SubjectUpdate::default(), |update, key| match key {
+                "owner" => update.owner(owner),
+                "description" => update.description(description),
+                _ => update.compatibility(*compatibility),
+            });
             let steps = if is_import { &mut last_steps } else { &mut plan.steps };
             steps.push((*at, Step::UpdateSubject(name.clone(), update)));
         }
-        let level = if is_import { Compatibility::None } else { compatibility.unwrap_or(global) };
-        compiled.insert(name.as_str(), plan_versions(subject, (&declared, &existing), level, plan)?);
+        let kept = current.and_then(own_level).filter(|_| !plan.prunes);
+        let level = if is_import { Compatibility::None } else { compatibility.or(kept).unwrap_or(global) };
+        let last = state.last_versions.get(name).copied().unwrap_or(0);
+        compiled.insert(name.as_str(), plan_versions(subject, (&declared, &existing), (level, last), plan)?);
         pending.extend(subject.keys().filter(|key| !plan.versions.contains_key(key)));
     }
     while !pending.is_empty() {
@@ -229,11 +232,12 @@ pub(super) fn plan<'a>(
     Ok(compiled)
 }
 
-/// Matches a subject's versions to the registered ones, and checks the others against `level`.
+/// Matches a subject's versions to the registered ones, and checks the others against `level`. They follow
+/// the version `last`.
 fn plan_versions(
     subject: &Subject,
     (declared, existing): (&Registry, &Registry),
-    level: Compatibility,
+    (level, mut last): (Compatibility, i32),
     plan: &mut Plan,
 ) -> Result<Vec<Schema>> {
     let (mut history, mut numbers) = (Vec::new(), Vec::new());
@@ -265,11 +269,17 @@ fn plan_versions(
             if let Some(change) = schema.check(&history, level, Strictness::default()).first() {
                 return Err(failed(&format!("the change is not {} compatible: {change}", level.name())));
             }
-            plan.differs("schema", &name_of(&key), None, version.fields());
+            last += 1;
+            plan.compare("schema", &name_of(&(key.0.clone(), last)), None, version.fields());
             history.push(schema.clone());
             next = history.len();
         }
         schemas.push(schema);
+    }
+    if next < history.len() && !schemas.is_empty() && !plan.prunes {
+        let latest = name_of(&(subject.name.clone(), numbers[numbers.len() - 1]));
+        plan.warnings
+            .push(format!("schema {latest} is not in the file, but remains the latest; --prune deletes it"));
     }
     Ok(schemas)
 }
@@ -280,6 +290,7 @@ pub(super) fn check_topics(topics: &[Topic], declared: &BTreeMap<&str, Vec<Schem
         if let (Some(subject), Some(message)) =
             (&topic.settings.schema_subject, &topic.settings.schema_message)
             && let Some(schemas) = declared.get(subject.as_str())
+            && !schemas.is_empty()
             && !schemas.iter().any(|schema| schema.has_message(message.as_str()))
         {
             let why = format!("topic {}: subject {subject} has no message {}", topic.name, message.as_str());

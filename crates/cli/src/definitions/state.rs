@@ -22,6 +22,8 @@ pub(super) struct State {
     pub subjects: BTreeMap<String, (Subject, Vec<RegisteredSchema>)>,
     /// The versions that another one references, even a soft-deleted one. The registry does not delete them.
     pub referenced: BTreeSet<(String, i32)>,
+    /// The highest version of each subject, even a soft-deleted one.
+    pub last_versions: BTreeMap<String, i32>,
     /// `None` if the caller may not read it.
     pub compatibility: Option<Compatibility>,
     /// The error is the denial for a caller who is not an administrator.
@@ -58,6 +60,8 @@ impl State {
         let versions = admin.schema_versions("", true).await?;
         let references = versions.iter().flat_map(|version| &version.references);
         let referenced = references.map(|to| (to.subject.clone(), to.version)).collect();
+        let numbers: BTreeSet<_> =
+            versions.iter().map(|found| (found.subject.clone(), found.version)).collect();
         let (topics, queues, schedules, subjects) = tokio::try_join!(
             admin.describe_topics(),
             queues(admin),
@@ -70,6 +74,7 @@ impl State {
             schedules: schedules.into_iter().map(|found| (found.spec.name.clone(), found)).collect(),
             subjects,
             referenced,
+            last_versions: numbers.into_iter().collect(),
             compatibility,
             security,
         })
@@ -108,7 +113,7 @@ fn hides(acl: &Acl) -> bool {
         && reads.into_iter().any(|permission| denied.has(permission))
 }
 
-fn is_denied(error: &Error) -> bool {
+pub(super) fn is_denied(error: &Error) -> bool {
     error.reason() == Some(Reason::PermissionDenied)
 }
 
@@ -135,6 +140,8 @@ async fn queues(admin: &Admin) -> Result<BTreeMap<String, (QueueGroup, QueueSett
             queues.insert(group.group_id.clone(), (group, settings));
         }
     }
+    // A group whose topics were all deleted can be neither exported nor updated.
+    queues.retain(|_, (group, _)| !group.topics.is_empty());
     Ok(queues)
 }
 

@@ -14,7 +14,7 @@ fn error_of(bytes: &[u8]) -> Option<String> {
 fn an_error_names_its_line() {
     for (content, line, expected) in [
         ("", 1, "expected a mapping"),
-        ("# Nothing\n", 2, "expected a mapping"),
+        ("# Nothing\n", 1, "expected a mapping"),
         ("topics: {}\ntopic: {}", 2, "unknown key \"topic\""),
         ("topics:\n  a:\n    retention: 1d\n    retension: 1d", 4, "unknown key \"retension\""),
         ("topics:\n  a:\n    partitions: 1\n    partitions: 2", 4, "duplicate key \"partitions\""),
@@ -30,10 +30,9 @@ fn an_error_names_its_line() {
         ("queues:\n  q:\n    max_attempts: 0", 3, "expected 1 to 1000"),
         ("queues:\n  q:\n    unique: no", 3, "true or false"),
         ("queues:\n  q:\n    filter: key =", 3, "filter is"),
-        ("queues:\n  q:\n    backoff: 1h", 2, "exceeds backoff_max 5m"),
-        ("queues:\n  q:\n    order: key\n    fair_by: header:a", 2, "orders by key"),
-        ("schedules:\n  s:\n    topic: t", 2, "either `cron`"),
-        ("schedules:\n  s:\n    every: 1h", 3, "the key topic is missing"),
+        ("queues:\n  q:\n    topics: [a, null]", 3, "quote the text null"),
+        ("topics:\n  a: &a\n    retention: 6M", 3, "write 6m for minutes"),
+        ("queues:\n  q: &q\n    lease: 1m\ntopics:\n  t:\n    <<: *q", 3, "unknown key \"lease\""),
         ("schedules:\n  s:\n    topic: t\n    every: 1h\n    value: {\"a\": 1}", 5, "quote text"),
         ("schemas:\n  s:\n    versions:\n    - format: xml", 4, "expected json-schema"),
         ("acls:\n- principal: a\n  resource: cluster\n  allow: [raed]", 4, "raed"),
@@ -51,7 +50,8 @@ fn an_error_names_its_line() {
 
 #[test]
 fn a_file_is_read_as_editors_save_it() {
-    let content = "topics:\n  a: &small\n    partitions: 1\n  b: *small\nqueues:\n  a:\nacls: []\n";
+    let content =
+        "topics:\n  a: &small\n    partitions: 1\n  b: {<<: *small}\nqueues:\n  a:\nacls: []\n---\n";
     for (variant, bytes) in crate::saved_files::saved_variants(content) {
         assert_eq!(error_of(&bytes), None, "{variant}");
     }
@@ -59,23 +59,23 @@ fn a_file_is_read_as_editors_save_it() {
 
 #[test]
 fn names_and_values_remain_text() {
-    let plain = [
-        "no",
-        "On",
-        "1e3",
-        "010",
-        "0x1f",
-        "1.10",
-        "1_000",
+    let plain = ["no", "On", "1e3", "010", "0x1f", "1.10", "1_000", "true", ".inf", "2026-01-02", "1:30"];
+    let others = [
+        "",
         "null",
+        "NULL",
         "~",
-        "true",
-        ".inf",
-        "2026-01-02",
-        "1:30",
+        " a ",
+        "*",
+        "<<",
+        "a: b",
+        "# a",
+        "a\n\n",
+        " a\n  b",
+        "a\r\nb",
+        "\ta",
+        "\u{1b}\u{85}\u{feff}",
     ];
-    let others =
-        ["", " a ", "*", "<<", "a: b", "# a", "a\n\n", " a\n  b", "a\r\nb", "\ta", "\u{1b}\u{85}\u{feff}"];
     let exported = |word: &str| (word.to_owned(), yaml::to_string(&BTreeMap::from([(word, word)])).unwrap());
     let written = plain.map(|word| (word.to_owned(), format!("{word}: {word}")));
     for (word, content) in plain.into_iter().chain(others).map(exported).chain(written) {

@@ -1,34 +1,34 @@
 //! The section `topics`.
 
 use super::plan::{Fields, Plan, Step};
-use super::reader::{Object, Result, Section, invalid, refused};
+use super::reader::{Keys, Object, Result, Section, invalid, refused};
 use super::state::State;
 use crate::queue::fields::count;
-use flotilla_client::admin::TopicDescription;
+use flotilla_client::admin::{Change, EffectKind, TopicDescription};
 use flotilla_client::{Admin, NewTopic, TopicUpdate};
-use flotilla_export::yaml::document::{Entry, NodeId};
+use flotilla_export::yaml::document::{Entry, Line};
 use flotilla_types::topic::{SETTINGS, TopicSettings};
 use flotilla_types::{TopicName, dead_letter, limits, name};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 type Labels = BTreeMap<String, String>;
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Topic {
-    pub at: NodeId,
+    pub at: Line,
     pub name: String,
     /// If it is omitted, a new topic has the cluster's default, and an existing one is unchanged. So is the next field.
     pub partitions: Option<u32>,
     replication_factor: Option<u32>,
     pub settings: TopicSettings,
+    given: Keys,
     labels: Labels,
 }
 
 impl Topic {
-    pub(super) fn with_defaults(at: NodeId, name: &str) -> Result<Self> {
+    pub(super) fn with_defaults(at: Line, name: &str) -> Result<Self> {
         TopicName::new(name).map_err(|why| invalid(at, format!("topic {name:?}: {why}")))?;
-        let (name, settings, labels) = (name.to_owned(), TopicSettings::default(), Labels::new());
-        Ok(Self { at, name, partitions: None, replication_factor: None, settings, labels })
+        Ok(Self { at, name: name.to_owned(), ..Self::default() })
     }
 
     pub(super) fn parse(entry: &Entry) -> Result<Self> {
@@ -40,13 +40,14 @@ impl Topic {
             replication_factor: object
                 .optional("replication_factor", |text| count(text, limits::REPLICATION_MAX))?,
             labels: object.labels()?,
-            ..Self::with_defaults(entry.id, &entry.key)?
+            given: object.given(),
+            ..Self::with_defaults(entry.at, &entry.key)?
         };
         for setting in SETTINGS {
             topic.settings.set(setting, object.optional(setting.name, |text| setting.parse(text))?.flatten());
         }
-        if let Some(label) = object.entries("labels")?.iter().find(|label| is_reserved(&label.key)) {
-            return Err(invalid(label.id, format!("the cluster sets the label {}; remove it", label.key)));
+        if let Some(label) = object.entries("labels")?.find(|label| is_reserved(&label.key)) {
+            return Err(invalid(label.at, format!("the cluster sets the label {}; remove it", label.key)));
         }
         Ok(topic)
     }
@@ -54,12 +55,25 @@ impl Topic {
     fn of(described: &TopicDescription) -> Self {
         let topic = &described.topic;
         Self {
-            at: NodeId::default(),
             name: topic.topic.clone(),
             partitions: Some(topic.partition_count),
             replication_factor: Some(topic.replication_factor),
             settings: described.settings.clone(),
             labels: topic.labels.clone().into_iter().filter(|(key, _)| !is_reserved(key)).collect(),
+            ..Self::default()
+        }
+    }
+
+    fn merge(&self, base: Option<&Self>) -> Self {
+        let Some(base) = base else { return self.clone() };
+        let source = |name: &str| if self.given.contains(name) { self } else { base };
+        Self {
+            settings: SETTINGS
+                .iter()
+                .map(|setting| (setting, source(setting.name).settings.get(setting)))
+                .collect(),
+            labels: base.labels.clone().into_iter().chain(self.labels.clone()).collect(),
+            ..self.clone()
         }
     }
 
@@ -73,8 +87,8 @@ impl Topic {
         for (setting, value) in self.settings.with_defaults().entries() {
             let is_independent = ["cleanup", "schema_subject"].contains(&setting.name);
             let default = if is_independent { setting.default } else { implied.get(setting) };
-            let text = value.filter(|_| value != default).map(|value| value.to_string());
-            fields = fields.with_setting(setting.name, text);
+            let text = value.map(|value| value.to_string());
+            fields = fields.with_setting(setting.name, text.as_deref(), value.is_none() || value == default);
         }
         fields.with("labels", &self.labels)
     }
@@ -128,33 +142,37 @@ pub(super) async fn plan(
 ) -> Result<Topics> {
     let mut topics: Topics =
         state.topics.iter().map(|(name, found)| (name.clone(), Topic::of(found))).collect();
-    let mut nodes = None;
     for topic in declared {
-        let before = topics.get(&topic.name);
-        let mut after = topic.clone();
-        after.partitions = topic.partitions.or(before.and_then(|before| before.partitions));
-        after.replication_factor =
-            topic.replication_factor.or(before.and_then(|before| before.replication_factor));
-        if plan.differs("topic", &topic.name, before.map(Topic::fields), after.fields()) {
-            let factor = after.replication_factor.filter(|factor| *factor > 1);
-            // The client would retry this error until its timeout.
-            if let Some(factor) =
-                factor.filter(|_| factor != before.and_then(|before| before.replication_factor))
-            {
-                if nodes.is_none() {
-                    nodes = admin.list_nodes().await.ok().map(|nodes| nodes.len());
+        let (before, mut topic) = (topics.get(&topic.name), topic.clone());
+        let (partitions, factor) =
+            before.map_or((None, None), |old| (old.partitions, old.replication_factor));
+        // The client would retry the node's error until its timeout.
+        if let Some(new) = topic.replication_factor.filter(|new| *new > factor.unwrap_or(1))
+            && let Ok(nodes) = admin.list_nodes().await
+            && nodes.len() < new as usize
+        {
+            let why = format!("replication_factor {new} exceeds the number of nodes, {}", nodes.len());
+            return Err(invalid(topic.at, format!("topic {}: {why}", topic.name)));
+        }
+        (topic.partitions, topic.replication_factor) =
+            (topic.partitions.or(partitions), topic.replication_factor.or(factor));
+        let (mut after, changed) =
+            plan.declare_with(("topic", &topic.name), before, |base| topic.merge(base), Topic::fields);
+        match before {
+            None => after.partitions = Some(plan_creation(admin, &topic, plan).await?),
+            Some(before) => {
+                // A retention limit of a compacted topic is no difference, but the node refuses it.
+                let is_ignored = after
+                    .settings
+                    .inactive_limits()
+                    .iter()
+                    .any(|(setting, value)| before.settings.get(setting) != Some(*value));
+                if changed.is_some() || is_ignored {
+                    plan_update(admin, before, &after, plan).await?;
                 }
-                if let Some(nodes) = nodes.filter(|nodes| *nodes < factor as usize) {
-                    let why = format!("replication_factor {factor} exceeds the number of nodes, {nodes}");
-                    return Err(invalid(topic.at, format!("topic {}: {why}", topic.name)));
-                }
-            }
-            match state.topics.get(&topic.name) {
-                None => after.partitions = Some(plan_creation(admin, topic, plan).await?),
-                Some(current) => plan_update(admin, current, &after, plan).await?,
             }
         }
-        topics.insert(topic.name.clone(), after);
+        topics.insert(topic.name, after);
     }
     Ok(topics)
 }
@@ -172,45 +190,28 @@ async fn plan_creation(admin: &Admin, topic: &Topic, plan: &mut Plan) -> Result<
     Ok(validated.topic.partition_count)
 }
 
-async fn plan_update(
-    admin: &Admin,
-    current: &TopicDescription,
-    topic: &Topic,
-    plan: &mut Plan,
-) -> Result<()> {
-    let Topic { at, name, .. } = topic;
-    let (count, before) = (topic.partitions.unwrap_or_default(), current.topic.partition_count);
-    if count < before {
-        let why = format!("topic {name} has {before} partitions, which cannot decrease to {count}");
-        return Err(invalid(*at, format!("{why}; declare {before}, or delete the topic first")));
-    }
-    // New partitions get the new factor.
-    if let Some(factor) =
-        topic.replication_factor.filter(|factor| *factor != current.topic.replication_factor)
-    {
-        admin.set_replication_factor(name, factor, true).await.map_err(refused(*at))?;
-        plan.steps.push((*at, Step::SetReplicationFactor(name.clone(), factor)));
-    }
-    let mut labels = topic.labels.clone();
-    labels.extend(current.topic.labels.clone().into_iter().filter(|(key, _)| is_reserved(key)));
-    let update = |settings: &TopicSettings| {
-        let changed =
-            SETTINGS.iter().filter(|setting| settings.get(setting) != current.settings.get(setting));
-        let others = [(count > before, "partition_count"), (labels != current.topic.labels, "labels")];
-        let others = others.into_iter().filter_map(|(differs, path)| differs.then_some(path));
-        let mask = changed.map(|setting| setting.path).chain(others).map(str::to_owned).collect();
-        TopicUpdate { mask, partition_count: count, labels: labels.clone(), ..TopicUpdate::default() }
+async fn plan_update(admin: &Admin, before: &Topic, after: &Topic, plan: &mut Plan) -> Result<()> {
+    let replication_factor =
+        after.replication_factor.filter(|_| after.replication_factor != before.replication_factor);
+    let keys: BTreeSet<_> = before.labels.keys().chain(after.labels.keys()).collect();
+    let labels = keys.into_iter().filter(|key| before.labels.get(*key) != after.labels.get(*key));
+    let count = (after.partitions != before.partitions).then(|| "partition_count".to_owned());
+    let others: Vec<String> = labels.map(|key| format!("labels.{key}")).chain(count).collect();
+    let change = |settings: TopicSettings| {
+        let changed = SETTINGS.iter().filter(|setting| settings.get(setting) != before.settings.get(setting));
+        let mask: Vec<_> = changed.map(|setting| setting.path.to_owned()).chain(others.clone()).collect();
+        // An empty mask would select everything.
+        (!mask.is_empty() || replication_factor.is_some()).then(|| {
+            let (partition_count, labels) = (after.partitions.unwrap_or_default(), after.labels.clone());
+            let update = TopicUpdate { mask, partition_count, labels, ..TopicUpdate::default() };
+            Change::UpdateTopic { topic: after.name.clone(), update, settings, replication_factor }
+        })
     };
-    let verifiable = topic.verifiable_settings(plan);
-    let (trial, update) = (update(&verifiable), update(&topic.settings));
-    if !trial.mask.is_empty() {
-        let validated =
-            admin.update_topic_with(name, &trial, &verifiable, true).await.map_err(refused(*at))?;
-        plan.warnings.extend(validated.warnings.into_iter().flatten());
-    }
-    if !update.mask.is_empty() {
-        plan.steps.push((*at, Step::UpdateTopic(name.clone(), update, topic.settings.clone())));
-    }
+    let effects = match change(after.verifiable_settings(plan)) {
+        Some(trial) => plan.dry_run(admin, &trial).await.map_err(refused(after.at))?,
+        None => Vec::new(),
+    };
+    change(after.settings.clone()).into_iter().for_each(|change| plan.push(after.at, change, &effects));
     Ok(())
 }
 
@@ -219,29 +220,25 @@ pub(super) async fn prune(
     admin: &Admin,
     state: &State,
     section: &Section<Topic>,
-    (implied, mut users): (&[&str], BTreeMap<String, String>),
+    (implied, users): (&[&str], BTreeMap<String, String>),
     plan: &mut Plan,
 ) -> Result<()> {
-    if plan.prunes {
-        // A file does not declare consumer groups.
-        let consumers = crate::catalog::collect::consumers(admin).await.map_err(refused(section.at))?;
-        users.extend(
-            consumers
-                .into_iter()
-                .map(|(topic, reader)| (topic, format!("consumer group {}", reader.group_id))),
-        );
-    }
     for (name, _) in user_topics(state) {
         let is_declared =
             implied.contains(&name.as_str()) || section.items.iter().any(|topic| topic.name == *name);
         if !is_declared && plan.deletes("topic", name) {
-            if let Some(user) = users.get(name) {
+            let change = Change::DeleteTopic { topic: name.clone() };
+            let effects = plan.dry_run(admin, &change).await.map_err(refused(section.at))?;
+            // A file does not declare consumer groups.
+            let reader = effects.iter().find(|effect| effect.kind == EffectKind::Offsets);
+            let reader = reader.map(|effect| format!("consumer group {}", effect.name));
+            if let Some(user) = users.get(name).or(reader.as_ref()) {
                 let why = format!(
                     "--prune would delete topic {name}, which {user} uses; declare the topic, or delete that first"
                 );
                 return Err(invalid(section.at, why));
             }
-            plan.steps.push((section.at, Step::DeleteTopic(name.clone())));
+            plan.push(section.at, change, &effects);
         }
     }
     Ok(())

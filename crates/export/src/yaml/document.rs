@@ -1,34 +1,35 @@
-//! Parses YAML into a tree whose scalars are the text that was written, so that `no`, `1e3`, `010` and `null` are not
-//! converted.
-//!
-//! The parser returns a scalar's text only if the caller expects a scalar, and a position only with an error. A first pass
-//! therefore finds the kind of each node, a second builds the tree, and [`line()`] repeats the first until a given node.
+//! Parses YAML into a tree with line numbers. Aliases and merge keys are resolved. A scalar is null or the text that was
+//! written, so that `no`, `1e3` and `010` are not converted.
 
 use flotilla_types::text::lookalike_hint;
-use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use std::collections::BTreeSet;
-use std::fmt;
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// These limit what aliases expand to.
+/// These also limit what aliases expand to.
 const NODES_MAX: usize = 2_000_000;
 const TEXT_MAX_BYTES: usize = 64 << 20;
+const DEPTH_MAX: usize = 64;
 
-/// The number of nodes, including keys, that start before a node.
+const NULLS: [&str; 5] = ["", "~", "null", "Null", "NULL"];
+
+/// A line number, from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct NodeId(usize);
+pub struct Line(pub usize);
 
 /// A value in a document.
 #[derive(Debug)]
 pub struct Node {
-    /// Its position.
-    pub id: NodeId,
+    /// Where it starts.
+    pub at: Line,
     pub content: Content,
 }
 
 /// The content of a node.
 #[derive(Debug)]
 pub enum Content {
-    /// A scalar.
+    /// An unquoted `null` or `~`, or no value.
+    Null,
+    /// Any other scalar.
     Text(String),
     /// A sequence.
     List(Vec<Node>),
@@ -39,171 +40,197 @@ pub enum Content {
 /// An entry of a mapping.
 #[derive(Debug)]
 pub struct Entry {
-    /// The position of the key.
-    pub id: NodeId,
+    /// The line of the key.
+    pub at: Line,
+    /// It is text even if it is `null`.
     pub key: String,
     pub value: Node,
 }
 
-/// Parses one document. An error has the line number and the problem.
-pub fn parse(text: &str) -> Result<Node, (usize, String)> {
-    let mut scan = Scan::default();
-    scan.run(text).map_err(|error| syntax_error(text, &error))?;
-    let mut build = Build { kinds: &scan.kinds, next: 0, duplicate: None };
-    if scan.kinds == [Kind::Scalar] {
-        // A document without content has no scalar to read.
-        return Ok(Node { id: NodeId(0), content: Content::Text(String::new()) });
-    }
-    let root = build.deserialize(serde_yaml_ng::Deserializer::from_str(text));
-    match build.duplicate {
-        Some((id, key)) => Err((line(text, id), format!("duplicate key {key:?}"))),
-        None => root.map_err(|error| syntax_error(text, &error)),
-    }
-}
+type Result<T> = std::result::Result<T, (Line, String)>;
 
-/// The line on which a node of a parsed document starts.
-pub fn line(text: &str, id: NodeId) -> usize {
-    let stopped = Scan { stop_at: Some(id.0), ..Scan::default() }.run(text);
-    stopped.err().and_then(|error| error.location()).map_or(1, |location| location.line())
-}
-
-fn syntax_error(text: &str, error: &serde_yaml_ng::Error) -> (usize, String) {
-    let second_document =
-        || text.lines().enumerate().skip(1).filter(|(_, line)| line.starts_with("---")).last();
-    let number = error.location().map(|location| location.line());
-    let number = number.or_else(|| second_document().map(|(index, _)| index + 1)).unwrap_or(1);
-    let line = text.lines().nth(number.saturating_sub(1)).unwrap_or_default();
-    let has_tab = line[..line.len() - line.trim_start().len()].contains('\t');
-    let hint =
-        if has_tab { "; YAML is indented with spaces, not tabs".to_owned() } else { lookalike_hint(line) };
-    (number, format!("invalid YAML: {error}{hint}"))
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Scalar,
-    List,
-    Map,
-}
-
-#[derive(Default)]
-struct Scan {
-    kinds: Vec<Kind>,
-    text_bytes: usize,
-    stop_at: Option<usize>,
-}
-
-impl Scan {
-    fn run(&mut self, text: &str) -> Result<(), serde_yaml_ng::Error> {
-        self.deserialize(serde_yaml_ng::Deserializer::from_str(text))
-    }
-
-    fn add<E: de::Error>(&mut self, kind: Kind) -> Result<(), E> {
-        if self.stop_at == Some(self.kinds.len()) {
-            return Err(E::custom("found"));
+/// Parses one document, and ignores empty ones. An error has the line and the problem.
+pub fn parse(text: &str) -> Result<Node> {
+    let (mut events, mut anchors) = (Vec::new(), BTreeMap::new());
+    for result in Parser::new_from_str(text) {
+        let (event, span) = result.map_err(|error| syntax_error(text, &error))?;
+        if let Event::Scalar(_, _, id @ 1.., _)
+        | Event::SequenceStart(id @ 1.., _)
+        | Event::MappingStart(id @ 1.., _) = event
+        {
+            anchors.insert(id, events.len());
         }
-        if self.kinds.len() >= NODES_MAX || self.text_bytes > TEXT_MAX_BYTES {
-            return Err(E::custom(format!("more than {NODES_MAX} values or {TEXT_MAX_BYTES} bytes")));
+        if events.len() > 2 * NODES_MAX {
+            return Err(too_large(line(&span)));
         }
-        self.kinds.push(kind);
-        Ok(())
+        events.push((event, span));
     }
-}
-
-impl<'de> DeserializeSeed<'de> for &mut Scan {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-macro_rules! scalars {
-    ($($method:ident($($type:ty)?),)+) => {
-        $(fn $method<E: de::Error>(self $(, _: $type)?) -> Result<(), E> {
-            self.add(Kind::Scalar)
-        })+
-    };
-}
-
-impl<'de> Visitor<'de> for &mut Scan {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value without a tag; quote text that starts with !")
-    }
-
-    scalars! {
-        visit_unit(), visit_none(), visit_bool(bool), visit_f64(f64),
-        visit_i64(i64), visit_u64(u64), visit_i128(i128), visit_u128(u128),
-    }
-
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<(), E> {
-        self.text_bytes += text.len();
-        self.add(Kind::Scalar)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
-        self.add(Kind::List)?;
-        while items.next_element_seed(&mut *self)?.is_some() {}
-        Ok(())
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
-        self.add(Kind::Map)?;
-        while entries.next_key_seed(&mut *self)?.is_some() {
-            entries.next_value_seed(&mut *self)?;
-        }
-        Ok(())
-    }
-}
-
-struct Build<'a> {
-    kinds: &'a [Kind],
-    next: usize,
-    duplicate: Option<(NodeId, String)>,
-}
-
-impl<'de> DeserializeSeed<'de> for &mut Build<'_> {
-    type Value = Node;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Node, D::Error> {
-        let id = NodeId(self.next);
-        self.next += 1;
-        let content = match self.kinds[id.0] {
-            Kind::Scalar => Content::Text(String::deserialize(deserializer)?),
-            Kind::List | Kind::Map => deserializer.deserialize_any(self)?,
-        };
-        Ok(Node { id, content })
-    }
-}
-
-impl<'de> Visitor<'de> for &mut Build<'_> {
-    type Value = Content;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list or a mapping")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Content, A::Error> {
-        let mut list = Vec::new();
-        while let Some(item) = items.next_element_seed(&mut *self)? {
-            list.push(item);
-        }
-        Ok(Content::List(list))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Content, A::Error> {
-        let (mut map, mut keys) = (Vec::new(), BTreeSet::new());
-        while let Some(key) = entries.next_key::<String>()? {
-            let id = NodeId(self.next);
-            self.next += 1;
-            if !keys.insert(key.clone()) {
-                self.duplicate = Some((id, key));
-                return Err(de::Error::custom("duplicate key"));
+    let mut builder = Builder { events: &events, anchors, nodes: 0, text_bytes: 0 };
+    let mut root = Node { at: Line(1), content: Content::Null };
+    for (index, (event, span)) in events.iter().enumerate() {
+        if matches!(event, Event::DocumentStart(_)) {
+            match (&root.content, builder.node(&mut (index + 1), 0)?) {
+                (_, Node { content: Content::Null, .. }) => {}
+                (Content::Null, node) => root = node,
+                _ => return Err((line(span), "the file has more than one document; merge them".to_owned())),
             }
-            map.push(Entry { id, key, value: entries.next_value_seed(&mut *self)? });
         }
-        Ok(Content::Map(map))
+    }
+    Ok(root)
+}
+
+struct Builder<'a> {
+    events: &'a [(Event<'a>, Span)],
+    /// The index of the event that has each anchor.
+    anchors: BTreeMap<usize, usize>,
+    nodes: usize,
+    text_bytes: usize,
+}
+
+impl Builder<'_> {
+    /// Builds the node that starts at the event `next`, and advances past it.
+    fn node(&mut self, next: &mut usize, depth: usize) -> Result<Node> {
+        let (event, span) = &self.events[*next];
+        let at = line(span);
+        *next += 1;
+        self.nodes += 1;
+        if self.nodes > NODES_MAX || self.text_bytes > TEXT_MAX_BYTES || depth > DEPTH_MAX {
+            return Err(too_large(at));
+        }
+        let content = match event {
+            Event::Scalar(.., Some(tag))
+            | Event::SequenceStart(_, Some(tag))
+            | Event::MappingStart(_, Some(tag))
+                if !tag.is_yaml_core_schema() =>
+            {
+                return Err((at, "expected a value without a tag; quote text that starts with !".to_owned()));
+            }
+            Event::Alias(id) => return self.node(&mut self.anchors[id].clone(), depth),
+            Event::Scalar(.., Some(tag)) if tag.suffix == "null" => Content::Null,
+            Event::Scalar(text, ScalarStyle::Plain, _, None) if NULLS.contains(&text.as_ref()) => {
+                Content::Null
+            }
+            Event::Scalar(text, ..) => {
+                self.text_bytes += text.len();
+                Content::Text(text.to_string())
+            }
+            Event::SequenceStart(..) => {
+                let mut items = Vec::new();
+                while !self.skip_end(next) {
+                    items.push(self.node(next, depth + 1)?);
+                }
+                Content::List(items)
+            }
+            _ => Content::Map(self.entries(next, depth + 1)?),
+        };
+        Ok(Node { at, content })
+    }
+
+    /// A mapping's own keys override the merged ones, and an earlier merged mapping overrides a later one.
+    fn entries(&mut self, next: &mut usize, depth: usize) -> Result<Vec<Entry>> {
+        let (mut entries, mut merged, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
+        while !self.skip_end(next) {
+            let (event, span) = &self.events[*next];
+            let (at, key, value) = (line(span), self.node(next, depth)?, self.node(next, depth)?);
+            let key = match (event, key.content) {
+                (Event::Scalar(text, ScalarStyle::Plain, _, None), _) if text == "<<" => {
+                    merged.extend(if let Content::List(items) = value.content { items } else { vec![value] });
+                    continue;
+                }
+                (_, Content::Text(text)) => text,
+                (Event::Scalar(text, ..), _) => text.to_string(),
+                _ => return Err((at, "expected a single value as the key".to_owned())),
+            };
+            if !keys.insert(key.clone()) {
+                return Err((at, format!("duplicate key {key:?}")));
+            }
+            entries.push(Entry { at, key, value });
+        }
+        for Node { at, content } in merged {
+            let Content::Map(others) = content else {
+                return Err((at, "expected a mapping to merge, such as `<<: *defaults`".to_owned()));
+            };
+            entries.extend(others.into_iter().filter(|entry| keys.insert(entry.key.clone())));
+        }
+        Ok(entries)
+    }
+
+    fn skip_end(&self, next: &mut usize) -> bool {
+        let is_end = matches!(self.events[*next].0, Event::SequenceEnd | Event::MappingEnd);
+        *next += usize::from(is_end);
+        is_end
+    }
+}
+
+fn line(span: &Span) -> Line {
+    Line(span.start.line())
+}
+
+fn too_large(at: Line) -> (Line, String) {
+    (at, format!("more than {NODES_MAX} values, {TEXT_MAX_BYTES} bytes or {DEPTH_MAX} levels"))
+}
+
+fn syntax_error(text: &str, error: &ScanError) -> (Line, String) {
+    let number = error.marker().line();
+    let content = |number: usize| text.lines().nth(number.saturating_sub(1)).unwrap_or_default();
+    let (number, hint) = if content(number).trim_start_matches(' ').starts_with('\t') {
+        (number, "; YAML is indented with spaces, not tabs".to_owned())
+    } else {
+        // A no-break space after a key joins its line to the next one, where the parser fails.
+        let hints =
+            [number, number.saturating_sub(1)].map(|number| (number, lookalike_hint(content(number))));
+        hints.into_iter().find(|(_, hint)| !hint.is_empty()).unwrap_or((number, String::new()))
+    };
+    (Line(number), format!("invalid YAML: {}{hint}", error.info()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn value(node: Node) -> Value {
+        match node.content {
+            Content::Null => Value::Null,
+            Content::Text(text) => text.into(),
+            Content::List(items) => items.into_iter().map(value).collect(),
+            Content::Map(entries) => {
+                entries.into_iter().map(|entry| (entry.key, value(entry.value))).collect()
+            }
+        }
+    }
+
+    #[test]
+    fn null_and_merge_keys_have_their_usual_meaning() {
+        for (text, expected) in [
+            ("[null, ~, NULL, !!null '', {a: }]", json!([null, null, null, null, { "a": null }])),
+            ("['null', \"~\", '', !!str null, nil]", json!(["null", "~", "", "null", "nil"])),
+            ("null: |-\n  null\n", json!({ "null": "null" })),
+            ("- &n\n- *n", json!([null, null])),
+            ("- &d {a: 1, b: 1}\n- {a: ~, <<: *d}", json!([{ "a": "1", "b": "1" }, { "a": null, "b": "1" }])),
+            ("<<: [{a: 1, <<: {c: 1}}, {a: 2, b: 2, c: 2}]", json!({ "a": "1", "b": "2", "c": "1" })),
+            ("'<<': a", json!({ "<<": "a" })),
+            ("---\n---\na: 1\n---\n# end\n", json!({ "a": "1" })),
+        ] {
+            assert_eq!(parse(text).map(value), Ok(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_document_is_refused_at_its_line() {
+        let doubled = |level| format!(", &a{} [*a{level}, *a{level}]", level + 1);
+        let expanding = format!("[&a0 {}{}]", "x".repeat(1 << 16), (0..30).map(doubled).collect::<String>());
+        for (text, line, expected) in [
+            ("a: 1\n<<: [b]", 2, "a mapping to merge"),
+            ("a: 1\n[b]: 2", 2, "as the key"),
+            ("a: 1\nb: *c", 2, "unknown anchor"),
+            ("a:\u{a0}1\nb: 2", 1, "U+00A0"),
+            ("a: 1\n---\n---\nb: 2", 3, "more than one document"),
+            ("a: &a [*a]", 1, "64 levels"),
+            (&expanding, 1, "bytes"),
+        ] {
+            let (at, why) = parse(text).unwrap_err();
+            assert!(at == Line(line) && why.contains(expected), "{at:?}: {why}");
+        }
     }
 }
