@@ -210,7 +210,6 @@ async fn a_file_that_cannot_be_applied_changes_nothing() {
         ("queues: {a: {backoff: 1h}}", "", "backoff"),
         ("topics: {b: }\nqueues: {a: {topics: [b], backoff: 1h}}", "", "backoff"),
         ("queues: {billing: {fair_by: 'header:a'}}", "", "fair_by"),
-        ("queues: {analytics: {topics: [read]}}", "", "analytics"),
         ("schedules: {s: {topic: emails}}", "", "either `cron`"),
         ("schedules: {s: {every: 1h}}", "", "has a `topic`"),
         ("schemas: {new: {owner: a}}", "", "has no versions"),
@@ -227,6 +226,8 @@ async fn a_file_that_cannot_be_applied_changes_nothing() {
         assert!(refused.code == Some(1) && refused.errors.contains(&place), "{refused:?}");
         assert!(refused.errors.contains(expected), "{refused:?}");
     }
+    let taken = node.run("apply -", "schema_compatibility: full\nqueues: {analytics: {topics: [read]}}");
+    assert!(taken.code == Some(5) && taken.errors.contains("stdin:2: "), "{taken:?}");
     assert_eq!(node.run_as("operator", "export", "").succeeded().out, before);
 
     node.run("access deny operator describe topic:totals", "").succeeded();
