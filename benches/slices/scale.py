@@ -2,6 +2,7 @@
 
 import http.client
 import itertools
+import json
 import threading
 import time
 from collections import Counter
@@ -122,6 +123,37 @@ def queue_list(options: Options) -> Figures:
         times = alternate(list(itertools.product(clusters, titles)), options.size(10, quick=2), measure)
     for (cluster, action), each in times.items():
         yield titles[action], cluster.build.name, median(each)
+
+
+def dry_runs(options: Options) -> Figures:
+    """time of each dry run through the CLI, on 1,000,000 waiting jobs in 100 partitions"""
+    count = options.size(1_000_000, quick=30_000)
+    changes = {
+        "topic delete": "topic delete jobs",
+        "topic trim": "topic trim jobs --before end",
+        "lower retention": "topic update jobs --retention 1s --max-retention-delay 1s",
+        "lower retention_bytes": "topic update jobs --retention-bytes 1KiB",
+        "new filter": "queue update jobs --route none",
+        "queue purge": "queue purge jobs",
+        "queue delete": "queue delete jobs",
+    }
+
+    def measure(subject: tuple[Cluster, str]) -> float:
+        start = time.monotonic()
+        output = json.dumps(subject[0].flotilla(*changes[subject[1]].split(), "--dry-run"))
+        elapsed = time.monotonic() - start
+        assert "unsettled jobs" in output and "unknown number" not in output, output
+        return 1000 * elapsed
+
+    with options.run("memory") as run:
+        clusters = start_clusters(run, options, [])
+        for cluster in clusters:
+            cluster.flotilla("queue", "create", "jobs", "--partitions", options.partitions or 100)
+            cluster.bench("produce", "jobs", "--records", count, "--size", 100, "--duration", "10m")
+        time.sleep(SETTLE_SECONDS)
+        times = alternate(list(itertools.product(clusters, changes)), options.size(5, quick=2), measure)
+    for (cluster, name), each in times.items():
+        yield f"ms for {name}", cluster.build.name, median(each)
 
 
 def rolling(options: Options) -> Figures:

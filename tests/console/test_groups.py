@@ -48,7 +48,7 @@ def test_a_seek_and_its_command_move_the_group(console: Page, cluster: Deploymen
     console.get_by_label("Target").fill("-5")
     expect(console.get_by_text("--to start")).to_have_count(0)
     console.get_by_role("button", name="Show dry run").click()
-    expect(console.get_by_role("row", name="20 15 repeats 5")).to_have_count(6)
+    expect(console.get_by_role("row", name="20 15")).to_have_count(6)
     audit(console)
     console.get_by_label("Confirmation").fill("replay")
     console.get_by_role("button", name="Seek group").click()

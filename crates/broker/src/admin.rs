@@ -92,7 +92,20 @@ impl Admin {
         create: CreateTopic,
         assignment: Option<&[Vec<NodeId>]>,
     ) -> Result<Topic, Error> {
-        self.counted(self.try_create(context, create, assignment).await)
+        // The same for every try of this call, so that a lost answer cannot turn into ALREADY_EXISTS.
+        let request = (u128::from(self.random.bits()) << 64) | u128::from(self.random.bits()) | 1;
+        self.create_topic_as(context, create, assignment, request).await
+    }
+
+    /// Succeeds if a request with the same ID has created the topic.
+    pub async fn create_topic_as(
+        &self,
+        context: &Context,
+        create: CreateTopic,
+        assignment: Option<&[Vec<NodeId>]>,
+        request: u128,
+    ) -> Result<Topic, Error> {
+        self.counted(self.try_create(context, create, assignment, request).await)
     }
 
     async fn try_create(
@@ -100,10 +113,9 @@ impl Admin {
         context: &Context,
         create: CreateTopic,
         assignment: Option<&[Vec<NodeId>]>,
+        request: u128,
     ) -> Result<Topic, Error> {
         validate::create(&self.core, &create)?;
-        // The same for every try of this call, so that a lost answer cannot turn into ALREADY_EXISTS.
-        let request = (u128::from(self.random.bits()) << 64) | u128::from(self.random.bits()) | 1;
         let request = CreateTopicRequest::new(&create, request);
         let TopicResponse { topic, version } = match assignment {
             Some(nodes) => {
@@ -165,7 +177,7 @@ impl Admin {
         assignment: Option<&[Vec<NodeId>]>,
     ) -> Result<Topic, Error> {
         let constraint = assignment.map(Constraint::Assignment);
-        if update.fields.is_empty() || update.lists("labels") {
+        if update.changes_labels() {
             return self.counted(self.replace_labels(context, &update, constraint).await);
         }
         self.counted(self.try_update(context, update, constraint).await)
@@ -179,7 +191,8 @@ impl Admin {
     ) -> Result<Topic, Error> {
         validate::update(&self.core, &update)?;
         self.recheck(context)?;
-        let request = UpdateTopicRequest::new(&update);
+        let request =
+            UpdateTopicRequest { bases: context.consent.bases(), ..UpdateTopicRequest::new(&update) };
         let TopicResponse { topic, version } = match constraint {
             Some(Constraint::Labels(labels)) => {
                 self.call(edit::UpdateTopicIf { update: request, labels: labels.clone() }).await?
@@ -220,7 +233,8 @@ impl Admin {
             id => id,
         };
         self.recheck(context)?;
-        let version = self.call(DeleteTopic { name: name.clone(), id }).await?.version;
+        let version =
+            self.call(DeleteTopic { name: name.clone(), id, bases: context.consent.bases() }).await?.version;
         tracing::info!(topic = %name, client = %context.client, "topic deleted");
         self.await_version(version, self.config.create_wait).await;
         Ok(())

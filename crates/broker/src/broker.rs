@@ -11,9 +11,9 @@ mod relay;
 mod subscription;
 
 pub use api::{
-    AnyGroup, CoordinatorKey, DeletedQueue, Fetched, GroupList, GroupType, KafkaMetadata, ListQueues,
-    ListedGroup, LocalReplicas, NamedQueue, PasswordLogin, Quorum, QuorumReplica, ScramChallenge, ShareGroup,
-    TopicEdit, TopicUsage,
+    AnyGroup, Change, ChangeResult, Changed, CoordinatorKey, DeletedQueue, Fetched, GroupList, GroupType,
+    KafkaMetadata, ListQueues, ListedGroup, LocalReplicas, NamedQueue, PasswordLogin, Quorum, QuorumReplica,
+    ScramChallenge, ShareGroup, TopicEdit, TopicUsage,
 };
 
 use crate::access::quotas::Quotas;
@@ -275,6 +275,7 @@ impl Broker {
             expired: Mutex::default(),
             capacities: Default::default(),
             trims: Trims::default(),
+            change_lock: tokio::sync::RwLock::default(),
             watermarks: Watermarks::default(),
             requires_auth,
             is_exposed,

@@ -1,5 +1,6 @@
 //! The caller, its address and its deadline: travel with every call.
 
+use crate::consent::{Basis, Consent, Planned};
 use flotilla_types::trace::{Begun, Origin, TraceContext, TraceState, Tracer, Value};
 use flotilla_types::{Failure, Monotonic, Permission, Principal, Reason, Resource, TimestampMs, TokenId};
 use parking_lot::Mutex;
@@ -32,6 +33,8 @@ pub struct Context {
     pub propagated: Option<Arc<[TraceHeader]>>,
     /// Set by the gate. A protocol uses the default.
     pub needs: Needs,
+    /// The effects that its changes may have.
+    pub consent: Consent,
 }
 
 /// The permissions with which an operation or stream was admitted, which are checked again after it has waited.
@@ -174,6 +177,7 @@ impl Context {
             forwarding: false,
             propagated: None,
             needs: Needs::default(),
+            consent: Consent::Granted(Arc::default()),
         }
     }
 
@@ -188,6 +192,16 @@ impl Context {
             (*permission, resource.with_name(""), resource.name().into())
         });
         Self { needs: Needs(Some(owned.collect())), ..self.clone() }
+    }
+
+    /// Reports the effects of a change, and fails unless the caller accepts them. A call with `validate_only` has none.
+    pub(crate) fn review(&self, effects: Vec<Planned>, validate_only: bool) -> Result<(), Failure> {
+        if validate_only && !self.consent.is_dry_run() { Ok(()) } else { self.consent.review(effects) }
+    }
+
+    /// The same caller, after the review of effects that were computed from these bases.
+    pub(crate) fn granted(&self, bases: Vec<Basis>) -> Self {
+        Self { consent: Consent::Granted(bases.into()), ..self.clone() }
     }
 
     /// The headers that pass the caller's trace context on to each of `records`, and those that do not fit.

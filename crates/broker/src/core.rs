@@ -5,6 +5,7 @@
 
 pub(crate) mod admission;
 mod archived;
+pub(crate) mod basis;
 pub(crate) mod capacity;
 pub(crate) mod clock;
 mod condition;
@@ -140,6 +141,8 @@ pub(crate) struct Core {
     /// This cluster's part of the bucket, if `archive.url` is set.
     pub(crate) objects: Option<objects::Objects>,
     pub(crate) trims: Trims,
+    /// Held by the controller's leader while it writes a topic, a queue group or a schedule: see `basis`.
+    pub(crate) change_lock: tokio::sync::RwLock<()>,
     pub(crate) watermarks: Watermarks,
     /// Whether callers must say who they are.
     pub(crate) requires_auth: bool,

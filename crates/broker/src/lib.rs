@@ -16,6 +16,7 @@
 //! - Compaction keeps the last committed record of each key, wherever a pass ends (`compaction::tests`).
 //! - A forced recovery loses nothing but what its plan names ([`recovery`]).
 //! - A record of a queue group goes to a second worker only after its first delivery has ended (`queue::tests`).
+//! - A change deletes nothing beyond what it names, unless the caller confirms that ([`consent`]).
 //! - A response reveals nothing about a resource that its caller may not see (`access`).
 //! - A node that retries a batch for its caller stores it once (`gateway::tests`).
 //! - An unknown outcome is marked as such ([`produce::Error::is_outcome_unknown`]).
@@ -28,8 +29,10 @@ pub mod broker;
 pub mod browse;
 pub mod compaction;
 pub mod config;
+pub mod consent;
 pub mod context;
 mod core;
+mod expiry;
 pub mod fetch;
 pub mod forward;
 pub mod gateway;
@@ -59,11 +62,12 @@ pub use crate::telemetry::metrics::Metrics;
 pub use access::Denied;
 pub use admin::partitions;
 pub use broker::{
-    AnyGroup, Broker, CoordinatorKey, DeletedQueue, Fetched, GroupList, GroupType, KafkaMetadata, ListQueues,
-    ListedGroup, LocalReplicas, NamedQueue, Parts, PasswordLogin, Quorum, QuorumReplica, ScramChallenge,
-    ShareGroup, TopicEdit, TopicUsage,
+    AnyGroup, Broker, Change, ChangeResult, Changed, CoordinatorKey, DeletedQueue, Fetched, GroupList,
+    GroupType, KafkaMetadata, ListQueues, ListedGroup, LocalReplicas, NamedQueue, Parts, PasswordLogin,
+    Quorum, QuorumReplica, ScramChallenge, ShareGroup, TopicEdit, TopicUsage,
 };
 pub use config::Config;
+pub use consent::Consent;
 pub use context::{
     Context, Needs, ShownToken, Traced, current as current_call, sample_completed, traced, traced_now,
 };

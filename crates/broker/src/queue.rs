@@ -16,6 +16,7 @@
 //! | `manager` | `QueueManager`, which has the node's partitions and sends requests to other nodes |
 //! | `delivery` | streams, pulls and settlements |
 //! | `depth` | counts and ages of unsettled records |
+//! | `effects` | what a change of a topic or a group would delete |
 //! | `admin` | operations on groups and jobs |
 //! | `dead_letters`, `share` | dead letters, and Kafka's share groups |
 //! | `background` | lease expiry, sweeps and retention |
@@ -26,6 +27,7 @@ mod backlog;
 pub(crate) mod dead_letters;
 pub(crate) mod delivery;
 mod depth;
+pub(crate) mod effects;
 mod log;
 pub(crate) mod manager;
 mod partition;
@@ -33,7 +35,7 @@ pub mod share;
 mod table;
 mod types;
 
-pub use admin::groups::{QueueGroup, UpdateQueue};
+pub use admin::groups::{CreateQueue, QueueChange, QueueGroup, UpdateQueue};
 pub use admin::jobs::{
     CancelPage, Cancelled, Due, Job, JobPage, JobSelection, JobSelector, JobState, ListJobs, ReschedulePage,
 };
@@ -51,6 +53,7 @@ pub use flotilla_machine::queue::{Backoff, Cause, LEASE_EXPIRED, Policy, Setting
 pub use partition::outcomes::SideStats;
 pub use partition::results::{FailedAttempt, STEP, STEPS, StepResults};
 pub use types::error::Error;
+pub use types::fields::PolicyField;
 pub use types::obstacle::Obstacle;
 pub use types::request::{
     Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, Side, StreamOptions, TenantBreaker,
@@ -83,6 +86,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<delivery::settle::Settle>(),
     Handler::of::<delivery::stage::StageSettlements>(),
     Handler::of::<admin::stats::GetStats>(),
+    Handler::of::<effects::survey::Survey>(),
     Handler::of::<manager::legacy::lookup::ListQueues>(),
     Handler::of::<manager::legacy::changes::Configure>(),
     Handler::of::<manager::policy::GetPolicy>(),

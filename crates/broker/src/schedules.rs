@@ -6,9 +6,11 @@
 //! because container images often lack one and all nodes must agree.
 
 mod declare;
+mod fields;
 mod rule;
 mod run;
 
+pub use fields::ScheduleField;
 pub use flotilla_types::schedule::Recurrence;
 
 use crate::context::Context;
@@ -126,6 +128,7 @@ declare_request! {
         let next = Rule::parse(&spec.recurrence, options)?.first(core.clock.wall());
         let (name, definition) = (spec.name.clone(), Arc::new(definition(spec, topic, creator)));
         let put = controller::PutSchedule { name, definition, options, next, request, replaces };
+        let _guard = core.guard_change(&[]).await?;
         core.client_command(Command::PutSchedule(Box::new(put))).await?;
         Ok(core.done())
     }

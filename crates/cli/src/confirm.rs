@@ -43,6 +43,10 @@ pub struct ChangeArgs {
 }
 
 impl ChangeArgs {
+    pub(crate) const fn is_unconfirmed(self) -> bool {
+        !self.yes && !self.dry_run
+    }
+
     /// Makes a change, after a prompt if it requires one.
     pub(crate) async fn apply(self, admin: &Admin, change: &Change) -> Result<Changed, Failed> {
         let accepted = match (self.dry_run, self.yes, question(change)) {
@@ -65,21 +69,22 @@ impl ChangeArgs {
 }
 
 /// Shows the effects of a dry run, and after a prompt makes the change with no others.
-async fn apply_reviewed(admin: &Admin, change: &Change, mut action: String) -> Result<Changed, Failed> {
-    let Changed { effects, seeked, .. } = admin.change(change, Confirm::DryRun).await?;
-    if let (Change::Seek { .. }, Some(plan)) = (change, &seeked) {
-        action = format!("{action}, {}", crate::groups::seek::summary(plan));
-    }
+async fn apply_reviewed(admin: &Admin, change: &Change, action: String) -> Result<Changed, Failed> {
+    let effects = admin.change(change, Confirm::DryRun).await?.effects;
+    confirm_effects(&effects, action)?;
+    Ok(admin.change(change, Confirm::of(&effects)).await?)
+}
+
+pub(crate) fn confirm_effects(effects: &[Effect], mut action: String) -> Result<(), Failed> {
     if std::io::stdin().is_terminal() {
-        print_effects(&effects);
+        print_effects(effects);
     } else if !effects.is_empty() {
         // Stderr may have to contain only the error, whose length is limited.
         let more = (effects.len() > LISTED_MAX).then_some("have further effects, which --dry-run lists");
         let listed = effects.iter().take(LISTED_MAX).map(|effect| effect.message.as_str());
         action = listed.chain(more).collect::<Vec<_>>().join(", and ");
     }
-    confirm(&action, false)?;
-    Ok(admin.change(change, Confirm::of(&effects)).await?)
+    confirm(&action, false)
 }
 
 /// The prompt of a change that always has one.
@@ -95,7 +100,6 @@ fn question(change: &Change) -> Option<String> {
         Change::DeleteOffsets { group, topic, .. } => {
             format!("delete committed offsets or queue state of group {group} in topic {topic}")
         }
-        Change::Seek { group, .. } => format!("reset the offsets of group {group}"),
         _ => return None,
     })
 }

@@ -1,9 +1,10 @@
 //! Changes to the cluster. Every action is a form that shows the equivalent command, runs with the user's permissions and is
-//! audited. A destructive one also shows a dry run and requires the resource's name.
+//! audited. If it is destructive, or the node reports effects, it also shows a dry run and requires the resource's name.
 //!
 //! The confirmation form contains a hash of the command, so a user who edits a field gets a new dry run first. The result is
 //! stored on the node and referenced by a cookie, so a link cannot forge it.
 
+pub(crate) mod effects;
 mod erased;
 mod form;
 
@@ -16,6 +17,7 @@ use crate::request::Request;
 use crate::response::Response;
 use crate::ui::{self, Page, Tone};
 use crate::url::Url;
+use flotilla_broker::Change;
 use flotilla_types::{Reason, Token, TokenId};
 use http::StatusCode;
 use maud::{Markup, Render, html};
@@ -66,9 +68,17 @@ pub(crate) trait Action: Sized + Send + Sync + 'static {
         Self::IS_DESTRUCTIVE
     }
 
-    /// Describes the effects without changing anything. Only destructive actions implement this.
-    fn dry_run(&self, _request: &Request) -> impl Future<Output = Result<Markup, Error>> + Send {
-        std::future::ready(Ok(Markup::default()))
+    /// The change that the node makes. If it has effects, the user confirms them even if the action is not destructive.
+    fn change(&self) -> Option<Change> {
+        None
+    }
+
+    /// Describes the action without making it. By default, these are the effects of [`Action::change`].
+    fn dry_run(&self, request: &Request) -> impl Future<Output = Result<Markup, Error>> + Send {
+        async move {
+            let Some(change) = self.change() else { return Ok(Markup::default()) };
+            Ok(effects::review(request, change).await?.0)
+        }
     }
 
     fn run(&self, request: &Request) -> impl Future<Output = Result<Outcome, Error>> + Send;
@@ -150,23 +160,28 @@ pub(crate) fn require_warned(request: &Request, warnings: &Markup) -> Result<(),
 
 pub(crate) async fn show(definition: Definition, request: &Request) -> Result<Response, Error> {
     require_writable(request)?;
-    Ok(form::page(definition, request, None).await?.into())
+    Ok(form::page(definition, request, false, None).await?.into())
 }
 
 pub(crate) async fn submit(definition: Definition, request: &Request) -> Result<Submission, Error> {
+    let mut needs_review = false;
     let result = match (definition.parse)(&request.params) {
-        Ok(action)
-            if action.is_destructive()
-                && request.params.text(REVIEWED) != Some(fingerprint(&*action).as_str()) =>
-        {
-            return form::page(definition, request, None).await.map(Submission::NeedsReview);
+        Ok(action) => {
+            // Submitted IDs must come from the dry run of this input.
+            needs_review = action.is_destructive() || request.params.text(effects::EFFECTS).is_some();
+            if let Some(change) = action.change().filter(|_| !needs_review) {
+                needs_review = effects::exist(request, change).await;
+            }
+            if needs_review && request.params.text(REVIEWED) != Some(fingerprint(&*action).as_str()) {
+                return form::page(definition, request, true, None).await.map(Submission::NeedsReview);
+            }
+            run(definition, &*action, request, needs_review).await
         }
-        Ok(action) => run(definition, &*action, request).await,
         Err(error) => Err(error),
     };
     match result {
         Ok(notice) => Ok(Submission::Completed(notice)),
-        Err(error) => match form::page(definition, request, Some(&error)).await {
+        Err(error) => match form::page(definition, request, needs_review, Some(&error)).await {
             Ok(page) => Ok(Submission::Failed(page, error)),
             Err(_) => Err(error),
         },
@@ -177,9 +192,10 @@ async fn run(
     definition: Definition,
     action: &dyn erased::AnyAction,
     request: &Request,
+    is_reviewed: bool,
 ) -> Result<Notice, Error> {
     let (name, typed) = (action.name(), request.params.text(CONFIRM).unwrap_or_default());
-    if definition.requires_name && action.is_destructive() && typed.trim() != name.trim() {
+    if definition.requires_name && is_reviewed && typed.trim() != name.trim() {
         return Err(Error::invalid(format!("the confirmation is {typed:?}, expected {name:?}")));
     }
     let entry = ActionEntry::start(&request.context, definition.path, name);

@@ -17,6 +17,7 @@ mod selector;
 use crate::route::{Route, Section};
 use crate::{group_page, ui};
 
+pub(crate) use delete::DeleteQueue;
 pub(crate) use list::of_topic;
 
 pub(crate) const SECTION: Section = Section {

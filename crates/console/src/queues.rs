@@ -2,7 +2,6 @@
 
 mod canary;
 mod create;
-mod delete;
 mod depth;
 mod edit;
 mod fields;
@@ -32,8 +31,8 @@ pub(crate) const SECTION: Section = Section {
         Route::action::<create::Create>(),
         Route::form::<edit::Edit>(),
         Route::action::<edit::Edit>(),
-        Route::form::<delete::Delete>(),
-        Route::action::<delete::Delete>(),
+        Route::form::<crate::groups::DeleteQueue>(),
+        Route::action::<crate::groups::DeleteQueue>(),
         Route::form::<retry::Retry>(),
         Route::action::<retry::Retry>(),
     ],

@@ -8,6 +8,7 @@ use crate::ids;
 use crate::service::Service;
 use flotilla_broker::routes::Routes;
 use flotilla_broker::{Context, Denied};
+use flotilla_types::effect::UNCONFIRMED;
 use flotilla_types::error::Describe;
 use flotilla_types::limits::REPLICATION_MAX;
 use flotilla_types::{Failure, Monotonic, NodeId, Permission, Reason, Resource, TopicName};
@@ -211,6 +212,9 @@ fn failure(failure: Failure, invalid: Code) -> Error {
         R::PermissionDenied | R::Unauthenticated => Code::TopicAuthorizationFailed,
         R::NotFound | R::UnknownTopicOrPartition => Code::UnknownTopicOrPartition,
         R::AlreadyExists => Code::TopicAlreadyExists,
+        R::InvalidArgument if failure.metadata.iter().any(|(key, _)| *key == UNCONFIRMED) => {
+            Code::PolicyViolation
+        }
         R::InvalidArgument if field.starts_with("assignment") => Code::InvalidReplicaAssignment,
         R::InvalidArgument if field == "name" => Code::InvalidTopicException,
         R::InvalidArgument => invalid,

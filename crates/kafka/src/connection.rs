@@ -27,7 +27,7 @@ use bytes::Bytes;
 use flotilla_broker::memory::requests::{ELEMENT_BYTES, Reservation};
 use flotilla_broker::produce::KafkaSession;
 use flotilla_broker::telemetry::exemplar::Exemplar;
-use flotilla_broker::{Context, Traced, sample_completed, traced};
+use flotilla_broker::{Consent, Context, Traced, sample_completed, traced};
 use flotilla_types::{Monotonic, Span, SpanKind};
 use futures::FutureExt;
 use std::pin::{Pin, pin};
@@ -252,7 +252,7 @@ impl<'a> Connection<'a> {
             session: &self.session,
             share_session: &self.share_session,
             fetch_session: &self.fetch_session,
-            context: Context { trace: trace.clone(), ..context },
+            context: Context { trace: trace.clone(), consent: Consent::Protocol, ..context },
             version: header.version,
             listener: &self.listener,
             client_id: &header.client_id,

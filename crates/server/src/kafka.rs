@@ -104,6 +104,7 @@ impl flotilla_kafka::Authenticator for ClientAuthenticator<'_> {
             forwarding: false,
             propagated: None,
             needs: Default::default(),
+            consent: Default::default(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! What a change deletes, and the protections that it ends. Only a node computes effects; clients display them.
 
 use crate::plural::counted;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The metadata key of the error for a change that was refused because an effect was not confirmed.
@@ -45,7 +46,7 @@ impl EffectKind {
 }
 
 /// The number of items that an [`Effect`] removes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Count {
     /// Exactly this many, at the time of the request.
     Exact(u64),

@@ -1,7 +1,7 @@
 //! The settings of a queue group, declared once. Storage, the requests between nodes, the API, the CLI and the console
 //! derive their forms from the table.
 //!
-//! Clients replace a group's policy as a whole, so its fields are frozen. Each setting is changed by itself, and a client
+//! `UpdateGroup` replaces a group's whole policy, so its fields are frozen. Each setting is changed by itself, and a client
 //! that does not know it cannot clear it.
 
 use crate::sqs::SqsAttributes;
@@ -48,11 +48,13 @@ macro_rules! with_queue_settings {
             16, OwnsDeadLetters, owns_dead_letters: bool, V0_4, "false", "true or false";
             /// The queue attributes that apply only to SQS requests.
             17, Sqs, sqs: SqsAttributes, V0_4, "none", "SQS attributes such as DelaySeconds=5";
+            /// Whether a worker has created the group, and no change has declared it since. Users cannot set it.
+            18, Implicit, implicit: bool, V0_5, "false", "true or false";
         }
     };
 }
 
-const INTERNAL: &str = "start_after";
+const INTERNAL: [&str; 2] = ["start_after", "implicit"];
 
 /// The description of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +112,7 @@ macro_rules! declare {
             /// Parses a change. A filter is not validated.
             pub fn parse(name: &str, text: Option<&str>) -> Result<Self, InvalidSetting> {
                 match name {
-                    $(stringify!($name) if name != INTERNAL => {
+                    $(stringify!($name) if !INTERNAL.contains(&name) => {
                         let invalid = |text: &str| InvalidSetting::new(stringify!($name), text, $expected.to_owned());
                         text.map(|text| text.trim().parse().map_err(|_| invalid(text))).transpose().map(Self::$variant)
                     })+
@@ -168,7 +170,7 @@ with_queue_settings!(declare);
 impl Setting {
     /// The settings that users can change.
     pub fn all() -> impl Iterator<Item = SettingInfo> {
-        ALL.iter().copied().filter(|info| info.name != INTERNAL)
+        ALL.iter().copied().filter(|info| !INTERNAL.contains(&info.name))
     }
 }
 
@@ -180,7 +182,7 @@ impl Settings {
 
     /// The name and the value of each setting that a user has set.
     pub fn texts(&self) -> impl Iterator<Item = (String, String)> + use<> {
-        let visible = self.entries().into_iter().filter(|entry| entry.name() != INTERNAL);
+        let visible = self.entries().into_iter().filter(|entry| !INTERNAL.contains(&entry.name()));
         visible.filter_map(|entry| Some((entry.name().to_owned(), entry.text()?)))
     }
 
@@ -223,6 +225,8 @@ mod tests {
                 assert_eq!(message, format!("{name} is \"x y\", expected {expected}"));
             }
         }
-        assert!(Setting::parse(INTERNAL, None).unwrap_err().to_string().contains("one of filter, max_rate"));
+        for name in INTERNAL {
+            assert!(Setting::parse(name, None).unwrap_err().to_string().contains("one of filter, max_rate"));
+        }
     }
 }

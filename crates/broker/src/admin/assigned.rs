@@ -24,6 +24,6 @@ declare_request! {
     retry: |request| LeaderRequest::retry(&request.update),
     handle: |request, admin: &Admin| -> TopicResponse {
         let UpdateTopicOn { update, assignment } = request;
-        admin.update_here(&update.into_update(), Some(Constraint::Assignment(&assignment))).await
+        admin.update_here(update, Some(Constraint::Assignment(&assignment))).await
     }
 }

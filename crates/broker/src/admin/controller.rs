@@ -1,6 +1,7 @@
 //! Admin requests to the controller's leader and to partition leaders, and their handlers.
 
 use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, compaction, dead_letters, mask, validate};
+use crate::consent::Basis;
 use crate::core::DropCause;
 use crate::core::control::{ControllerLeader, ShardLeader, Version, check_labels, read_state, refused};
 use crate::core::disk::DiskState;
@@ -68,31 +69,52 @@ impl CreateTopicRequest {
 }
 
 declare_request! {
-    struct UpdateTopicRequest { topic: Topic, id: Option<TopicId>, fields: Vec<String>, validate_only: bool }
+    struct UpdateTopicRequest {
+        topic: Topic,
+        id: Option<TopicId>,
+        fields: Vec<String>,
+        validate_only: bool,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        bases: Vec<Basis>,
+    }
     wire: Wire::new("UpdateTopic", "Topic"),
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |request| if request.validate_only { Retry::Safe } else { Retry::InDoubt },
-    handle: |request, admin: &Admin| -> TopicResponse { admin.update_here(&request.into_update(), None).await }
+    handle: |request, admin: &Admin| -> TopicResponse { admin.update_here(request, None).await }
 }
 
 impl UpdateTopicRequest {
     pub fn new(update: &UpdateTopic) -> Self {
         let mut topic = requested(&update.name, update.partition_count, &update.config, &update.labels);
         topic.replication_factor = update.new_replication_factor().unwrap_or(0);
-        Self { topic, id: update.id, fields: update.fields.clone(), validate_only: update.validate_only }
+        Self {
+            topic,
+            id: update.id,
+            fields: update.fields.clone(),
+            validate_only: update.validate_only,
+            bases: Vec::new(),
+        }
     }
 
     pub fn into_update(self) -> UpdateTopic {
-        let Self { topic, id, fields, validate_only } = self;
+        let Self { topic, id, fields, validate_only, .. } = self;
         let Topic { name, partition_count, replication_factor, config, labels, .. } = topic;
         UpdateTopic { name, id, fields, config, labels, partition_count, replication_factor, validate_only }
     }
 }
 
 declare_request! {
-    struct DeleteTopic { name: TopicName, id: Option<TopicId> }
+    struct DeleteTopic {
+        name: TopicName,
+        id: Option<TopicId>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        bases: Vec<Basis>,
+    }
     wire: Wire::new("DeleteTopic", "Done"),
-    handle: |request, admin: &Admin| -> Version { admin.delete_here(&request.name, request.id).await }
+    handle: |request, admin: &Admin| -> Version {
+        let _guard = admin.guard_change(&request.bases).await?;
+        admin.delete_here(&request.name, request.id).await
+    }
 }
 
 impl LeaderRequest for DeleteTopic {
@@ -211,9 +233,11 @@ impl Admin {
 
     pub(super) async fn update_here(
         &self,
-        update: &UpdateTopic,
+        mut request: UpdateTopicRequest,
         constraint: Option<Constraint<'_>>,
     ) -> Result<TopicResponse, Error> {
+        let (bases, update) = (std::mem::take(&mut request.bases), &request.into_update());
+        let _guard = self.guard_change(&bases).await?;
         let _decision = self.membership.placement_decision.lock().await;
         let controller = self.confirmed_controller().await?;
         self.refresh_capacities().await;
@@ -222,7 +246,7 @@ impl Admin {
         })?;
         let current =
             current.ok_or_else(|| Error::NotFound { what: "topic", name: update.name.to_string() })?;
-        same(&update.name, current.id, update.id)?;
+        check_id(&update.name, current.id, update.id)?;
         // After a lost response, the retry finds the labels that it sets.
         if let Some(Constraint::Labels(expected)) = constraint
             && ![expected, &update.labels].contains(&&current.labels)
@@ -314,7 +338,7 @@ impl Admin {
         let controller = self.confirmed_controller().await?;
         let current = read_state(&controller, |intent| intent.topics().get(name).map(|topic| topic.id))?;
         let current = current.ok_or_else(|| Error::NotFound { what: "topic", name: name.to_string() })?;
-        same(name, current, id)?;
+        check_id(name, current, id)?;
         self.command(Command::DeleteTopic { topic: current }).await?;
         Ok(self.done())
     }
@@ -372,7 +396,8 @@ fn requested(
     }
 }
 
-fn same(name: &TopicName, found: TopicId, asked: Option<TopicId>) -> Result<(), Error> {
+/// Refuses a topic that was recreated.
+pub(crate) fn check_id(name: &TopicName, found: TopicId, asked: Option<TopicId>) -> Result<(), Error> {
     match asked {
         Some(asked) if asked != found => {
             Err(Error::OtherTopic { name: name.to_string(), found: found.to_wire(), asked: asked.to_wire() })

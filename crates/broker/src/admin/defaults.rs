@@ -1,6 +1,7 @@
 //! Changes of the cluster-wide defaults of Kafka's topic configs.
 
 use super::{Admin, Error};
+use crate::consent::Basis;
 use crate::context::Context;
 use crate::core::control::{ControllerLeader, Version};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
@@ -11,11 +12,16 @@ use std::collections::BTreeMap;
 
 declare_request! {
     /// By label. `None` removes a default.
-    struct SetTopicDefaults { labels: BTreeMap<String, Option<String>> }
+    struct SetTopicDefaults {
+        labels: BTreeMap<String, Option<String>>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        bases: Vec<Basis>,
+    }
     wire: Wire::new("SetTopicDefaults", "Done"),
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |_| Retry::InDoubt,
     handle: |request, admin: &Admin| -> Version {
+        let _guard = admin.guard_change(&request.bases).await?;
         for (label, value) in request.labels {
             admin.command(Command::SetSetting { name: format!("{DEFAULT_PREFIX}{label}"), value }).await?;
         }
@@ -32,7 +38,7 @@ impl Admin {
     ) -> Result<(), Error> {
         self.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
         if !validate_only {
-            self.call(SetTopicDefaults { labels: labels.clone() }).await?;
+            self.call(SetTopicDefaults { labels: labels.clone(), bases: context.consent.bases() }).await?;
             tracing::info!(?labels, client = %context.client, "topic defaults changed");
         }
         Ok(())

@@ -3,6 +3,7 @@
 use super::controller::{Constraint, TopicResponse, UpdateTopicRequest};
 use super::{Admin, Error, Topic, UpdateTopic, compaction, dead_letters, mask, validate};
 use crate::context::Context;
+use crate::core::basis::is_outdated;
 use crate::core::control::{ControllerLeader, find_topic};
 use crate::forward::{Retry, Wire, declare_request};
 use crate::routes::TopicRoute;
@@ -22,7 +23,7 @@ declare_request! {
     retry: |request| if request.update.validate_only { Retry::Safe } else { Retry::InDoubt },
     handle: |request, admin: &Admin| -> TopicResponse {
         let UpdateTopicIf { update, labels } = request;
-        admin.update_here(&update.into_update(), Some(Constraint::Labels(&labels))).await
+        admin.update_here(update, Some(Constraint::Labels(&labels))).await
     }
 }
 
@@ -61,14 +62,14 @@ impl Admin {
         }
     }
 
-    /// Applies a client's update that replaces the labels. Its permissions depend on the labels that it replaces.
+    /// Applies a client's update of labels. Its permissions depend on the labels that it replaces.
     pub(super) async fn replace_labels(
         &self,
         context: &Context,
         update: &UpdateTopic,
         constraint: Option<Constraint<'_>>,
     ) -> Result<Topic, Error> {
-        validate::update(self, update)?;
+        validate::update(self, &update.with_all_labels(&BTreeMap::new()))?;
         let is_conditional = constraint.is_none() && self.has_level(FeatureLevel::V0_2);
         let mut attempts = 0;
         loop {
@@ -81,8 +82,8 @@ impl Admin {
             }
             let routes = self.routes();
             let current = find_topic(&routes, &update.name)?;
-            let mut update = UpdateTopic { id: update.id.or(Some(current.id)), ..update.clone() };
-            dead_letters::keep_sources(&mut update, &current.labels);
+            let update =
+                UpdateTopic { id: update.id.or(Some(current.id)), ..update.with_all_labels(&current.labels) };
             dead_letters::permit_labels(self, context, &update.name, &current.labels, &update.labels)?;
             // The leader omits this check for a conditional update.
             compaction::check_update(
@@ -101,5 +102,5 @@ impl Admin {
 
 fn is_conflict(error: &Error) -> bool {
     let failure = error.describe();
-    failure.reason == Reason::Overloaded && !failure.outcome_unknown
+    failure.reason == Reason::Overloaded && !failure.outcome_unknown && !is_outdated(error)
 }

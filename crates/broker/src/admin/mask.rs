@@ -1,10 +1,12 @@
 //! Which fields of a topic an update changes.
 
-use super::{Error, UpdateTopic, compaction};
-use flotilla_types::topic::{SETTINGS, TopicSettings};
+use super::{Error, UpdateTopic, compaction, dead_letters};
+use flotilla_types::topic::{SETTINGS, Setting, TopicSettings};
 use std::collections::BTreeMap;
 
 const WHOLE: [&str; 4] = ["config", "labels", "partition_count", "replication_factor"];
+/// Precedes the key of one label, which is set or removed.
+const LABEL_PREFIX: &str = "labels.";
 /// The settings that are removed together with the subject.
 const NEED_SUBJECT: [&str; 4] = ["schema_check", "schema_framing", "schema_message", "schema_extra_subjects"];
 
@@ -15,7 +17,8 @@ pub(crate) fn check(fields: &[String]) -> Result<(), Error> {
         None => Ok(()),
         Some(unknown) => {
             let unknown: String = unknown.chars().take(80).collect();
-            let expected = format!("expected {} or {}", WHOLE.join(", "), config.join(", "));
+            let expected =
+                format!("expected {}, {LABEL_PREFIX}KEY or {}", WHOLE.join(", "), config.join(", "));
             Err(Error::invalid("update_mask", unknown, expected))
         }
     }
@@ -53,6 +56,58 @@ impl UpdateTopic {
     /// Whether the mask contains exactly this path.
     pub(crate) fn lists(&self, path: &str) -> bool {
         self.fields.iter().any(|field| field == path)
+    }
+
+    pub(super) fn changes_labels(&self) -> bool {
+        self.fields.is_empty()
+            || self.lists("labels")
+            || self.fields.iter().any(|field| field.starts_with(LABEL_PREFIX))
+    }
+
+    /// The equivalent update that replaces all labels of a topic with the `current` ones.
+    pub(super) fn with_all_labels(&self, current: &BTreeMap<String, String>) -> Self {
+        let mut update = self.clone();
+        let keys: Vec<&str> =
+            self.fields.iter().filter_map(|field| field.strip_prefix(LABEL_PREFIX)).collect();
+        update.fields.retain(|field| !field.starts_with(LABEL_PREFIX));
+        if keys.is_empty() || self.lists("labels") {
+            dead_letters::keep_sources(&mut update, current);
+            return update;
+        }
+        update.labels = current.clone();
+        let reset =
+            SETTINGS.iter().filter(|setting| self.lists(setting.path)).filter_map(compaction::kafka_label);
+        for key in keys.iter().copied().chain(reset.collect::<Vec<&str>>()) {
+            update.labels.remove(key);
+        }
+        update
+            .labels
+            .extend(keys.into_iter().filter_map(|key| Some((key.to_owned(), self.labels.get(key)?.clone()))));
+        update.fields.push("labels".to_owned());
+        update
+    }
+
+    /// The settings and labels that a topic has after the update.
+    pub(crate) fn result(
+        &self,
+        config: &TopicSettings,
+        labels: &BTreeMap<String, String>,
+    ) -> (TopicSettings, BTreeMap<String, String>) {
+        let update = if self.changes_labels() { self.with_all_labels(labels) } else { self.clone() };
+        let (config, labels, _) = merge(&update, config, labels);
+        (config, labels)
+    }
+
+    /// Whether the mask and the resulting settings are valid.
+    pub(crate) fn is_valid(&self, config: &TopicSettings) -> bool {
+        check(&self.with_all_labels(&BTreeMap::new()).fields).is_ok() && config.check().is_ok()
+    }
+
+    /// Whether the update names a setting, instead of resetting it by replacing all of them.
+    pub(crate) fn names_setting(&self, name: &str) -> bool {
+        let replaces_all = self.fields.is_empty() || self.lists("config");
+        let is_given = |setting: &Setting| self.lists(setting.path) || self.config.get(setting).is_some();
+        !replaces_all || SETTINGS.iter().any(|setting| setting.name == name && is_given(setting))
     }
 
     /// The settings that the update sets.

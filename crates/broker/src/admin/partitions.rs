@@ -293,7 +293,7 @@ pub(crate) fn states_from_reports(
 }
 
 /// The error names the topic or the partition, whichever is missing.
-pub(super) fn find_partition<'a>(
+pub(crate) fn find_partition<'a>(
     routes: &'a Routes,
     topic: &TopicName,
     partition: PartitionId,

@@ -9,6 +9,7 @@ mod access;
 mod acls;
 mod archive;
 mod browse;
+mod changes;
 mod cluster;
 mod compaction;
 mod gateway;
@@ -25,6 +26,7 @@ mod named_queues;
 mod node;
 mod owners;
 mod passwords;
+mod queue_changes;
 mod queues;
 mod quotas;
 mod readiness;
@@ -39,6 +41,7 @@ mod visibility;
 mod warnings;
 mod whole_queues;
 
+pub use changes::{Change, ChangeResult, Changed};
 pub use groups::{AnyGroup, GroupList, GroupType, ListedGroup};
 pub use kafka::{CoordinatorKey, KafkaMetadata};
 pub use kafka_cluster::{LocalReplicas, Quorum, QuorumReplica};
@@ -46,11 +49,12 @@ pub use kafka_share_groups::ShareGroup;
 pub use kafka_topics::TopicEdit;
 pub use named_queues::NamedQueue;
 pub use passwords::{PasswordLogin, ScramChallenge};
+pub use queue_changes::DeletedQueue;
 pub(super) use record_warnings::KnownGroups;
 pub use records::Fetched;
 pub(super) use records::fetched_bytes;
 pub use warnings::TopicUsage;
-pub use whole_queues::{DeletedQueue, ListQueues};
+pub use whole_queues::ListQueues;
 
 #[cfg(any(test, feature = "testing"))]
 pub(super) const OPERATIONS: &[&[super::gate::probe::Declaration]] = &[
@@ -74,6 +78,7 @@ pub(super) const OPERATIONS: &[&[super::gate::probe::Declaration]] = &[
     named_queues::OPERATIONS,
     owners::OPERATIONS,
     passwords::OPERATIONS,
+    queue_changes::OPERATIONS,
     queues::OPERATIONS,
     quotas::OPERATIONS,
     records::OPERATIONS,

@@ -138,6 +138,7 @@ impl Drop for Audit<'_> {
         if !self.is_enabled() || (is_poll && !has_failed) {
             return;
         }
+        let dry_run = dry_run || self.context.consent.is_dry_run();
         let lines = if items.is_empty() { vec![line] } else { items };
         let limit = if has_failed { NAMED_MAX } else { usize::MAX };
         for Line { call, about, mut old, mut new } in lines.into_iter().take(limit) {

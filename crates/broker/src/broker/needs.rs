@@ -1,7 +1,7 @@
 //! The permissions that declarations require.
 
 use crate::groups::{CommitOffsets, Heartbeat, OffsetCommit, Seek, SeekTo, prefix_of};
-use crate::queue::UpdateQueue;
+use crate::queue::{PolicyField, QueueChange, UpdateQueue};
 use flotilla_types::{GroupId, Permission, Resource, SubjectName, TopicName, TransactionalId};
 
 pub(super) type Need<'a> = (Permission, Resource<'a>);
@@ -93,4 +93,18 @@ pub(super) fn of_policy(update: &UpdateQueue) -> impl Iterator<Item = Need<'_>> 
         .into_iter()
         .chain(update.topics.iter().map(|name| topic(Permission::Read, name)))
         .chain(letters)
+}
+
+/// Like [`of_policy`]. With `reads_own`, the queue reads the topic of its name.
+pub(super) fn of_queue_change(change: &QueueChange, reads_own: bool) -> impl Iterator<Item = Need<'_>> {
+    let letters = change
+        .policy
+        .dead_letter_topic
+        .iter()
+        .filter(|_| change.fields.contains(&PolicyField::DeadLetterTopic));
+    manage_group(&change.group)
+        .into_iter()
+        .chain(reads_own.then(|| (Permission::Read, Resource::topic(change.group.as_str()))))
+        .chain(change.topics.iter().map(|name| topic(Permission::Read, name)))
+        .chain(letters.map(|name| topic(Permission::Write, name)))
 }

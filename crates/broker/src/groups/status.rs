@@ -36,7 +36,7 @@ impl Activity {
 pub struct GroupStatus {
     /// Whether it is consuming.
     pub activity: Activity,
-    /// Its members, or the largest number of workers that have a stream to one partition.
+    /// Its members, or the largest number of workers of one partition.
     pub members: u64,
     /// The latest results of a queue group.
     #[serde(default, skip_serializing_if = "is_empty")]

@@ -2,12 +2,14 @@
 
 pub(crate) mod append_once;
 mod compacted;
+pub(super) mod edit;
 pub(crate) mod legacy;
 mod lifecycle;
 pub(crate) mod message_ids;
 pub(crate) mod policy;
 pub(super) mod pull_lines;
 pub(crate) mod read;
+pub(super) mod recent_pulls;
 pub(crate) mod registry;
 mod restoring;
 pub(super) mod routing;
@@ -92,6 +94,7 @@ pub(crate) struct Local {
     pub results: ResultTable,
     pub(super) suspensions: Suspensions,
     pub(super) pull_lines: PullLines,
+    pub(super) recent_pulls: recent_pulls::RecentPulls,
 }
 
 impl Local {
@@ -121,10 +124,7 @@ impl Local {
 
     /// The groups that have workers, or records in flight.
     pub(super) fn used(&self) -> BTreeSet<GroupId> {
-        let is_used = |queue: &Arc<QueuePartition>| {
-            let table = queue.table.lock();
-            table.acquired() + table.workers() > 0
-        };
+        let is_used = |queue: &Arc<QueuePartition>| queue.workers() > 0 || queue.table.lock().acquired() > 0;
         self.all().into_iter().filter(is_used).map(|queue| queue.group.clone()).collect()
     }
 

@@ -9,6 +9,7 @@ pub(super) mod leases;
 pub(super) mod limiter;
 pub(super) mod outbox;
 pub(super) mod outcomes;
+mod pullers;
 pub(super) mod release;
 pub(super) mod results;
 pub(super) mod watch;
@@ -152,6 +153,7 @@ pub(crate) struct QueuePartition {
     is_grace_started: AtomicBool,
     /// When a worker last requested records.
     polled_at: Mutex<Option<Monotonic>>,
+    pub(super) pullers: Mutex<pullers::Pullers>,
     pub(super) waiters: Waiters,
     pub(super) is_over: AtomicBool,
 }
@@ -207,6 +209,7 @@ impl QueuePartition {
             clock_anchor: AtomicI64::new(i64::MIN),
             is_grace_started: AtomicBool::new(false),
             polled_at: Mutex::default(),
+            pullers: Mutex::default(),
             waiters: Waiters::default(),
             is_over: AtomicBool::new(false),
         }))
@@ -289,6 +292,12 @@ impl QueuePartition {
             self.notify();
         }
         !is_refused
+    }
+
+    /// The workers that have a stream, or have pulled recently.
+    pub(super) fn workers(&self) -> u64 {
+        let streams = self.table.lock().workers();
+        (streams + self.pullers.lock().count(self.env.clock.monotonic())) as u64
     }
 
     /// Whether a worker has requested records recently.

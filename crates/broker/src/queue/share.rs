@@ -20,7 +20,7 @@ pub use session::{AckBatch, Acquired, SharePartition, ShareSession};
 pub(crate) use size::partitions_max;
 
 use super::QueueManager;
-use super::manager::registry::Edit;
+use super::manager::edit::Edit;
 use super::manager::routing::CONCURRENCY;
 use super::types::error::Error;
 use super::types::names::check_group;

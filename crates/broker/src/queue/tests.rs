@@ -6,6 +6,7 @@ mod attempts;
 mod backlogs;
 mod canaries;
 mod cancel;
+mod changes;
 mod classes;
 mod compaction;
 mod control;

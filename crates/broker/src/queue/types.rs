@@ -5,6 +5,7 @@ pub(super) mod classes;
 pub(super) mod delivery_id;
 pub(super) mod error;
 pub(super) mod excluded;
+pub(super) mod fields;
 pub(super) mod names;
 pub(super) mod obstacle;
 pub(super) mod request;

@@ -42,7 +42,7 @@ pub struct KafkaConfigs {
 }
 
 impl KafkaConfigs {
-    pub(super) fn new(config: &TopicSettings, own: &Labels, defaults: &Labels) -> Self {
+    pub(crate) fn new(config: &TopicSettings, own: &Labels, defaults: &Labels) -> Self {
         // A default must not delete or reject dead letters.
         let none = Labels::new();
         let defaults = if own.contains_key(dead_letter::LABEL) { &none } else { defaults };

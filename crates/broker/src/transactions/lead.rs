@@ -282,7 +282,11 @@ impl TransactionCoordinator {
     fn shown(&self, shard: &Shard, id: &TransactionalId) -> Result<Transaction, Error> {
         let routes = self.routes();
         let shown = look(shard, |transactions| {
-            transactions.get(id).map(|found| show(&routes, self.info.id, id, found))
+            let found = transactions.get(id)?;
+            let epoch = ProducerEpoch::from_kafka(found.epoch().to_kafka().unsigned_abs());
+            let is_kafka = transactions.kafka_transaction((id, found.producer(), epoch)).is_ok();
+            let abort_fences = is_kafka && found.state() == rules::State::Ongoing;
+            Some(Transaction { abort_fences, ..show(&routes, self.info.id, id, found) })
         })?;
         shown.ok_or_else(|| Error::NotFound(id.clone()))
     }
@@ -322,6 +326,7 @@ pub(crate) fn show(
         groups: found.groups().iter().cloned().collect(),
         coordinator,
         settlements: count_settlements(found),
+        abort_fences: false,
     }
 }
 

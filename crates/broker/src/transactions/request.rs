@@ -51,6 +51,9 @@ pub struct Transaction {
     /// Its queue settlements while it is ongoing, sorted by group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settlements: Vec<GroupSettlements>,
+    /// Whether an operator's abort would fence its producer, which uses Kafka's protocol. Not set in lists.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub abort_fences: bool,
 }
 
 /// The number of a transaction's settlements for one queue group.

@@ -3,6 +3,7 @@
 pub(crate) mod lag;
 mod offsets_file;
 pub(crate) mod seek;
+mod seek_prompt;
 mod update;
 
 use crate::args::{OutputArgument, partition_number};

@@ -1,6 +1,7 @@
 //! `flotilla group seek`: moves committed offsets. Members that read meanwhile go on from the new place.
 
 use super::offsets_file;
+use super::seek_prompt::{distance, prompt_and_seek};
 use crate::confirm::ChangeArgs;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
@@ -9,7 +10,7 @@ use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::Admin;
 use flotilla_client::admin::Change;
-use flotilla_client::groups::admin::{Move, Plan, SeekTo};
+use flotilla_client::groups::admin::{Move, SeekTo};
 use flotilla_client::groups::{CommitOffset, TopicPartition};
 use flotilla_input::seek::SeekTarget;
 use flotilla_types::file::FileKind;
@@ -107,8 +108,14 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
             arguments.group
         )));
     }
-    let change = Change::Seek { group: arguments.group.clone(), partitions: chosen, to };
-    let changed = arguments.options.apply(&admin, &change).await?;
+    let changed = if arguments.options.is_unconfirmed() {
+        prompt_and_seek(&admin, &arguments.group, &chosen, to).await?
+    } else {
+        arguments
+            .options
+            .apply(&admin, &Change::Seek { group: arguments.group.clone(), partitions: chosen, to })
+            .await?
+    };
     let plan = changed.seeked.ok_or_else(Failed::no_result)?;
     let mut rows: Vec<Value> = plan.moves.iter().map(move_row).collect();
     rows.extend(plan.errors.iter().map(|(topic, partition, error)| {
@@ -118,22 +125,6 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     match plan.errors.into_iter().next() {
         Some((.., error)) => Err(error.into()),
         None => Ok(()),
-    }
-}
-
-/// The number of skipped records, which is negative for a rewind. `None` without a committed offset.
-fn distance(step: &Move) -> Option<i128> {
-    step.from_offset.map(|from| i128::from(step.to_offset.get()) - i128::from(from.get()))
-}
-
-/// Adds up the moves of a dry run.
-pub(crate) fn summary(plan: &Plan) -> String {
-    let total =
-        |sign: i128| plan.moves.iter().filter_map(distance).map(|by| (by * sign).max(0) as u64).sum::<u64>();
-    let text = format!("skipping {} and rewinding {}", counted(total(1), "record"), total(-1));
-    match plan.moves.iter().filter(|step| step.from_offset.is_none()).count() + plan.errors.len() {
-        0 => text,
-        count => format!("{text} (not counting {} without a known offset)", counted(count, "partition")),
     }
 }
 

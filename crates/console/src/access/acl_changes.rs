@@ -3,13 +3,14 @@
 use super::fields::{self, CHECKED, PRINCIPAL, RESOURCE};
 use super::page::{self, ACLS, PRINCIPAL_PAGE};
 use super::{lockout, warnings};
-use crate::action::{self, Action, Outcome};
+use crate::action::{self, Action, Outcome, effects};
 use crate::error::Error;
 use crate::params::Params;
 use crate::request::Request;
 use crate::ui;
 use crate::url::Url;
 use flotilla_broker::monitor::AccessState;
+use flotilla_broker::{Change, ChangeResult};
 use flotilla_input::access::principals::EVERYONE;
 use flotilla_input::access::remaining;
 use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect};
@@ -68,8 +69,13 @@ impl<const DENIES: bool> Action for Add<DENIES> {
         DENIES || self.0.principal == EVERYONE || lockout::grants_full_access(&self.0)
     }
 
+    fn change(&self) -> Option<Change> {
+        Some(addition(&self.0))
+    }
+
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
         let (rule, state) = (&self.0, request.broker.access_state(&request.context)?);
+        let (effects, _) = effects::review(request, addition(rule)).await?;
         let warnings = warnings::grant(request, &state, rule).await;
         Ok(html! {
             p {
@@ -79,6 +85,7 @@ impl<const DENIES: bool> Action for Add<DENIES> {
                 @else if DENIES { " is denied " (ui::text(&permission(rule))) ". This also affects connected clients." }
                 @else { " gets " (ui::text(&permission(rule))) "." }
             }
+            (effects)
             @for warning in &warnings { p { (ui::text(warning)) } }
         })
     }
@@ -86,9 +93,7 @@ impl<const DENIES: bool> Action for Add<DENIES> {
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
         let (rule, state) = (&self.0, request.broker.access_state(&request.context)?);
         let mut warnings = warnings::grant(request, &state, rule).await;
-        let unreachable =
-            request.broker.change_acls(&request.context, AclChanges::adding(vec![rule.clone()])).await?;
-        warnings.extend(unreachable.into_iter().map(remaining::unreachable));
+        warnings.extend(unreached(effects::apply(request, addition(rule)).await?));
         let verb = if DENIES { "Denied" } else { "Granted" };
         let message = format!("{verb} {} to {}", permission(rule), rule.principal);
         Ok(Outcome { message, warnings, next: page::url(PRINCIPAL_PAGE, &rule.principal) })
@@ -142,12 +147,10 @@ impl Action for Revoke {
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
         let (rule, state) = (&self.0, request.broker.access_state(&request.context)?);
-        let kept = granted(&state, rule)?.without(rule.operations.with_similar());
+        let (effects, _) = effects::review(request, removal(&state, rule)?).await?;
         Ok(html! {
-            p {
-                @if kept.is_empty() { "The ACL is deleted." } @else { "The ACL keeps " (kept.to_string()) "." }
-                " This also affects connected clients."
-            }
+            p { "The change also affects connected clients." }
+            (effects)
             @for warning in warnings::revoked_acl(request, &state, rule) { p { (ui::text(&warning)) } }
             (action::warned(&lockout::of_acl(request, &state, rule)))
         })
@@ -155,17 +158,28 @@ impl Action for Revoke {
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
         let (rule, before) = (&self.0, request.broker.access_state(&request.context)?);
-        let stored = granted(&before, rule)?;
+        let change = removal(&before, rule)?;
         action::require_warned(request, &lockout::of_acl(request, &before, rule))?;
-        let similar = rule.operations.with_similar().within(stored);
-        let changes = AclChanges::removing(vec![rule.with(rule.operations.and(similar))]);
-        let unreachable = request.broker.change_acls(&request.context, changes).await?;
         let mut warnings = warnings::revoked_acl(request, &before, rule);
-        warnings.extend(unreachable.into_iter().map(remaining::unreachable));
+        warnings.extend(unreached(effects::apply(request, change).await?));
         let verb = if rule.effect == Effect::Deny { "Removed the deny of" } else { "Revoked" };
         let message = format!("{verb} {} from {}", permission(rule), rule.principal);
         Ok(Outcome { message, warnings, next: page::url(PRINCIPAL_PAGE, &rule.principal) })
     }
+}
+
+fn addition(rule: &Acl) -> Change {
+    Change::Acls(AclChanges::adding(vec![rule.clone()]))
+}
+
+fn removal(state: &AccessState, rule: &Acl) -> Result<Change, Error> {
+    let similar = rule.operations.with_similar().within(granted(state, rule)?);
+    Ok(Change::Acls(AclChanges::removing(vec![rule.with(rule.operations.and(similar))])))
+}
+
+fn unreached(result: ChangeResult) -> Vec<String> {
+    let ChangeResult::UnreachedNodes(nodes) = result else { return Vec::new() };
+    nodes.into_iter().map(remaining::unreachable).collect()
 }
 
 /// The result has no operations.

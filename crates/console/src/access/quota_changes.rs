@@ -3,12 +3,13 @@
 use super::fields::{self, PRINCIPAL};
 use super::page::QUOTAS;
 use super::warnings;
-use crate::action::{Action, Outcome};
+use crate::action::{Action, Outcome, effects};
 use crate::error::Error;
 use crate::params::Params;
 use crate::request::Request;
 use crate::ui;
 use crate::url::Url;
+use flotilla_broker::Change;
 use flotilla_broker::monitor::AccessState;
 use flotilla_input::access::remaining;
 use flotilla_input::quota::{self, NAMES};
@@ -20,6 +21,8 @@ const CLIENT_ID: &str = "client_id";
 const PRODUCE: &str = NAMES[0];
 const FETCH: &str = NAMES[1];
 const REQUESTS: &str = NAMES[2];
+/// The hidden field with the initial values of a form that edits a quota, as a query. Unchanged limits are not sent.
+const INITIAL: &str = "initial";
 
 pub(super) fn entity_url(path: &'static str, entity: &QuotaEntity) -> Url {
     let parts = [(PRINCIPAL, &entity.principal), (CLIENT_ID, &entity.client_id)];
@@ -47,17 +50,15 @@ fn command_line(path: &str, entity: &QuotaEntity, limits: Vec<(&'static str, Str
     shell::command(path, principal.as_slice(), &options)
 }
 
-pub(super) struct Set {
-    entity: QuotaEntity,
-    limits: QuotaLimits,
-}
+pub(super) struct Set(QuotaChange);
 
 impl Set {
     /// The form, with these initial values.
     pub fn url(entity: &QuotaEntity, limits: QuotaLimits) -> Url {
-        quota::options(entity, limits)
-            .into_iter()
-            .fold(entity_url(Self::PATH, entity), |url, (name, limit)| url.with(name, limit))
+        let options = quota::options(entity, limits).into_iter();
+        let url = options.fold(entity_url(Self::PATH, entity), |url, (name, limit)| url.with(name, limit));
+        let text = url.to_string();
+        url.with(INITIAL, text.split_once('?').unwrap_or_default().1)
     }
 }
 
@@ -66,6 +67,7 @@ impl Action for Set {
     const TITLE: &'static str = "Set quota";
     const TARGET: &'static [&'static str] = &[];
     const IS_DESTRUCTIVE: bool = false;
+    const REQUIRES_NAME: bool = false;
 
     async fn fields(request: &Request) -> Result<Option<Markup>, Error> {
         let params = &request.params;
@@ -73,6 +75,7 @@ impl Action for Set {
             ui::field(name, label).value(fields::value(params, name)).hint(hint).render()
         };
         Ok(Some(html! {
+            (ui::hidden(INITIAL, fields::value(params, INITIAL)))
             div.fields {
                 (field(PRINCIPAL, "Principal", "A name, or * for every principal without its own limit."))
                 (field(CLIENT_ID, "Kafka client ID", "Optional. An ID, or * for each one. Needs no principal."))
@@ -104,26 +107,33 @@ impl Action for Set {
             return Err(Error::invalid("expected at least one limit")
                 .with_remedy("Enter a limit, or remove the quota."));
         }
-        Ok(Self { limits: quota::limits(&entity, options), entity })
+        let initial = Params::default().decode(fields::value(params, INITIAL).as_bytes())?;
+        let is_same = |name| initial.text(name) == params.text(name);
+        let kept = NAMES.map(|name| is_same(PRINCIPAL) && is_same(CLIENT_ID) && is_same(name));
+        Ok(Self(QuotaChange { limits: quota::limits(&entity, options), entity, kept }))
     }
 
     fn name(&self) -> String {
-        self.entity.to_string()
+        self.0.entity.to_string()
     }
 
     fn command(&self) -> String {
-        command_line("quota set", &self.entity, quota::options(&self.entity, self.limits))
+        command_line("quota set", &self.0.entity, quota::options(&self.0.entity, self.0.limits))
+    }
+
+    fn change(&self) -> Option<Change> {
+        Some(Change::Quota(self.0.clone()))
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
-        let before = request.broker.access_state(&request.context)?;
-        let change = QuotaChange::replacing(self.entity.clone(), self.limits);
-        request.broker.change_quota(&request.context, change, false).await?;
-        let mut warnings = remaining::after_quota_change(&before.quotas, &self.entity, self.limits);
-        if !self.entity.principal.is_empty() {
-            warnings.extend(warnings::principal(request, &before, &self.entity.principal).await);
+        let (QuotaChange { entity, limits, .. }, before) =
+            (&self.0, request.broker.access_state(&request.context)?);
+        effects::apply(request, Change::Quota(self.0.clone())).await?;
+        let mut warnings = remaining::after_quota_change(&before.quotas, entity, *limits);
+        if !entity.principal.is_empty() {
+            warnings.extend(warnings::principal(request, &before, &entity.principal).await);
         }
-        Ok(Outcome { message: format!("Set the quota of {}", self.entity), warnings, next: Url::new(QUOTAS) })
+        Ok(Outcome { message: format!("Set the quota of {entity}"), warnings, next: Url::new(QUOTAS) })
     }
 }
 
@@ -132,13 +142,14 @@ pub(super) struct Remove {
 }
 
 impl Remove {
-    /// The quota, and the warnings about its removal.
-    fn plan(&self, request: &Request) -> Result<(QuotaLimits, Vec<String>), Error> {
+    /// The removal, and the warnings about it.
+    fn plan(&self, request: &Request) -> Result<(Change, Vec<String>), Error> {
         let AccessState { quotas, .. } = request.broker.access_state(&request.context)?;
-        let Some((_, quota)) = quotas.iter().find(|(name, _)| *name == self.entity) else {
+        if quotas.iter().all(|(name, _)| *name != self.entity) {
             return Err(Error::new(Reason::NotFound, format!("no quota is set for {}", self.entity)));
-        };
-        Ok((*quota, remaining::after_quota_change(&quotas, &self.entity, QuotaLimits::default())))
+        }
+        let change = Change::Quota(QuotaChange::replacing(self.entity.clone(), QuotaLimits::default()));
+        Ok((change, remaining::after_quota_change(&quotas, &self.entity, QuotaLimits::default())))
     }
 }
 
@@ -166,21 +177,14 @@ impl Action for Remove {
     }
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
-        let (limits, warnings) = self.plan(request)?;
-        let removed: Vec<String> = quota::options(&self.entity, limits)
-            .iter()
-            .map(|(name, limit)| format!("{name} {limit}"))
-            .collect();
-        Ok(html! {
-            p { "These limits per second are removed: " (removed.join(", ")) "." }
-            @for warning in &warnings { p { (ui::text(warning)) } }
-        })
+        let (change, warnings) = self.plan(request)?;
+        let (effects, _) = effects::review(request, change).await?;
+        Ok(html! { (effects) @for warning in &warnings { p { (ui::text(warning)) } } })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
-        let (_, warnings) = self.plan(request)?;
-        let change = QuotaChange::replacing(self.entity.clone(), QuotaLimits::default());
-        request.broker.change_quota(&request.context, change, false).await?;
+        let (change, warnings) = self.plan(request)?;
+        effects::apply(request, change).await?;
         Ok(Outcome {
             message: format!("Removed the quota of {}", self.entity),
             warnings,

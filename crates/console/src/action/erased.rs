@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::params::Params;
 use crate::request::Request;
 use crate::url::Url;
+use flotilla_broker::Change;
 use futures::future::BoxFuture;
 use maud::Markup;
 
@@ -44,6 +45,7 @@ pub(super) trait AnyAction: Send + Sync {
     fn command(&self) -> String;
     fn reviewed_input(&self) -> String;
     fn is_destructive(&self) -> bool;
+    fn change(&self) -> Option<Change>;
     fn dry_run<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Markup, Error>>;
     fn run<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Outcome, Error>>;
     fn issued(&self) -> Option<IssuedToken>;
@@ -64,6 +66,10 @@ impl<A: Action> AnyAction for A {
 
     fn is_destructive(&self) -> bool {
         Action::is_destructive(self)
+    }
+
+    fn change(&self) -> Option<Change> {
+        Action::change(self)
     }
 
     fn dry_run<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Markup, Error>> {

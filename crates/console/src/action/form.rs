@@ -1,5 +1,6 @@
 //! The page with an action's form.
 
+use super::effects::are_unconfirmed;
 use super::erased::{AnyAction, Definition};
 use super::{CONFIRM, REVIEWED, fingerprint};
 use crate::error::Error;
@@ -13,6 +14,7 @@ use maud::{Markup, html};
 pub(super) async fn page(
     definition: Definition,
     request: &Request,
+    needs_review: bool,
     error: Option<&Error>,
 ) -> Result<Page, Error> {
     let fields = (definition.fields)(request).await.map_err(Error::for_read)?;
@@ -22,15 +24,17 @@ pub(super) async fn page(
         parsed => parsed.ok(),
     };
     let (mut effects, mut error_shown) = (None, error.cloned());
-    if let Some(action) = action.as_ref().filter(|action| action.is_destructive()) {
+    let has_new_effects = error.is_some_and(are_unconfirmed);
+    if let Some(action) = action.as_ref().filter(|of| needs_review || has_new_effects || of.is_destructive())
+    {
         match action.dry_run(request).await.map_err(Error::for_read) {
             Ok(markup) => effects = Some(markup),
             Err(error) if fields.is_none() => return Err(error),
             Err(error) => error_shown = error_shown.or(Some(error)),
         }
     }
-    // A link must not fill in the confirmation.
-    let typed = error.and(request.params.text(CONFIRM)).unwrap_or_default();
+    // A link must not fill in the confirmation, and new effects need a new one.
+    let typed = error.filter(|_| !has_new_effects).and(request.params.text(CONFIRM)).unwrap_or_default();
     let content = html! {
         @if let Some(error) = error_shown { div role="alert" { (error) } }
         (fields.unwrap_or_default())

@@ -1,31 +1,49 @@
-//! The action that deletes a group.
+//! The actions that delete a group, and a queue with its topic and its dead letters.
 
-use super::consumer;
-use crate::action::{Action, Outcome};
+use crate::action::{Action, Outcome, effects};
 use crate::error::Error;
 use crate::group_page::{self, DETAIL, GROUP};
 use crate::params::Params;
 use crate::request::Request;
+use crate::ui;
 use crate::url::Url;
-use crate::{partial, ui};
-use flotilla_broker::AnyGroup;
-use flotilla_broker::groups::Group;
-use flotilla_broker::queue::QueueGroup;
+use flotilla_broker::{Change, ChangeResult};
 use flotilla_types::{GroupId, shell};
 use maud::{Markup, html};
 
 const FORCE: &str = "force";
 
-pub(super) struct Delete {
+pub(super) type Delete = Deletion<false>;
+pub(crate) type DeleteQueue = Deletion<true>;
+
+pub(crate) struct Deletion<const IS_QUEUE: bool> {
     group: GroupId,
     force: bool,
 }
 
-impl Action for Delete {
-    const PATH: &'static str = group_page::DELETE;
-    const TITLE: &'static str = "Delete group";
+impl<const IS_QUEUE: bool> Deletion<IS_QUEUE> {
+    const NOUN: &str = if IS_QUEUE { "queue" } else { "group" };
+
+    fn deletion(&self) -> Change {
+        let (group, force) = (self.group.clone(), self.force);
+        if IS_QUEUE { Change::DeleteQueue { group, force } } else { Change::DeleteGroup { group, force } }
+    }
+}
+
+impl<const IS_QUEUE: bool> Action for Deletion<IS_QUEUE> {
+    const PATH: &'static str = if IS_QUEUE { group_page::DELETE_QUEUE } else { group_page::DELETE };
+    const TITLE: &'static str = if IS_QUEUE { "Delete queue" } else { "Delete group" };
     const TARGET: &'static [&'static str] = &[GROUP];
     const IS_DESTRUCTIVE: bool = true;
+
+    async fn fields(request: &Request) -> Result<Option<Markup>, Error> {
+        if !IS_QUEUE {
+            group_page::load(request).await?;
+        }
+        let label = if IS_QUEUE { "If it has workers or schedules" } else { "If it has members or workers" };
+        let choices = [("false", "Refuse the deletion"), ("true", "Force the deletion")];
+        Ok(Some(ui::select(FORCE, label, &choices, request.params.text(FORCE).unwrap_or("false"))))
+    }
 
     fn back(params: &Params) -> Url {
         group_page::back(params, DETAIL)
@@ -40,73 +58,23 @@ impl Action for Delete {
     }
 
     fn command(&self) -> String {
-        shell::command(
-            "group delete",
-            &[self.group.as_str()],
-            self.force.then_some(("--force", None)).as_slice(),
-        )
+        let force = self.force.then_some(("--force", None));
+        shell::command(&format!("{} delete", Self::NOUN), &[self.group.as_str()], force.as_slice())
     }
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
-        let (effects, is_active) = match group_page::load(request).await? {
-            AnyGroup::Consumer(group) => consumer_effects(&group),
-            AnyGroup::Queue(group) => queue_effects(&group),
-        };
-        Ok(html! {
-            (effects)
-            @if self.force {
-                p {
-                    strong { "The deletion is forced. " }
-                    "Members lose their partitions, and workers their leases. Clients that keep running recreate the group."
-                }
-                (ui::hidden(FORCE, "true"))
-            } @else if is_active {
-                p {
-                    strong { "The group is active, so the deletion will be refused. " } "Stop its clients, or "
-                    a href=(group_page::url(Self::PATH, &self.group).with(FORCE, true)) { "force the deletion" } "."
-                }
-            }
-        })
+        let (effects, result) = effects::review(request, self.deletion()).await?;
+        Ok(html! { (effects) @for topic in kept_topics(result) { p { (ui::text(&topic)) } } })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
-        request.broker.delete_group(&request.context, self.group.clone(), self.force).await?;
-        let message = format!("Deleted group {}", self.group);
-        Ok(Outcome { message, warnings: Vec::new(), next: Url::new(group_page::LIST) })
+        let warnings = kept_topics(effects::apply(request, self.deletion()).await?);
+        let next = Url::new(if IS_QUEUE { group_page::QUEUES } else { group_page::LIST });
+        Ok(Outcome { message: format!("Deleted {} {}", Self::NOUN, self.group), warnings, next })
     }
 }
 
-/// Also returns whether the group is active.
-fn consumer_effects(group: &Group) -> (Markup, bool) {
-    let offsets = group.positions.iter().filter(|position| position.committed.is_some()).count();
-    let effects = html! {
-        p { "The group and its committed offsets are deleted. This cannot be undone." }
-        (ui::properties(html! {
-            (ui::property("Members", group.member_count))
-            (ui::property("Committed offsets", offsets))
-            (ui::property("Lag", consumer::total_lag(&group.positions)))
-        }))
-    };
-    (effects, group.member_count > 0)
-}
-
-/// Also returns whether the group is active.
-fn queue_effects(group: &QueueGroup) -> (Markup, bool) {
-    let depths: Vec<_> =
-        group.partitions.iter().filter_map(|stats| Some(stats.summary.as_ref().ok()?.depth)).collect();
-    let is_partial = depths.len() < group.partitions.len();
-    let (workers, in_flight) =
-        (group.status().members, depths.iter().map(|depth| depth.acquired).sum::<u64>());
-    let effects = html! {
-        p {
-            "The group's policy and delivery state are deleted, and its unsettled records no longer delay retention. "
-            "This cannot be undone."
-        }
-        (ui::properties(html! {
-            (ui::property("Workers", workers))
-            (ui::property("Unsettled records", partial::count(depths.iter().map(|depth| depth.total()).sum(), is_partial)))
-            (ui::property("In flight", partial::count(in_flight, is_partial)))
-        }))
-    };
-    (effects, workers > 0 || in_flight > 0)
+fn kept_topics(result: ChangeResult) -> Vec<String> {
+    let ChangeResult::DeletedQueue(deleted) = result else { return Vec::new() };
+    deleted.kept.iter().map(|(topic, why)| format!("Topic {topic} is kept, because {why}.")).collect()
 }

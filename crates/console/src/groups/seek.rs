@@ -6,15 +6,15 @@ mod plan;
 mod review;
 mod target;
 
-use crate::action::{Action, Outcome};
+use crate::action::{Action, Outcome, effects};
 use crate::error::Error;
 use crate::group_page::{self, DETAIL, GROUP, LAG};
 use crate::params::Params;
 use crate::request::Request;
 use crate::ui;
 use crate::url::Url;
-use flotilla_broker::AnyGroup;
 use flotilla_broker::groups::{self, FetchOffsets, OffsetCommit, SeekTo, Seeked};
+use flotilla_broker::{AnyGroup, Change, ChangeResult};
 use flotilla_types::plural::counted;
 use flotilla_types::{GroupId, TopicName, shell};
 use maud::{Markup, html};
@@ -94,25 +94,22 @@ impl Action for Seek {
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
         let target = self.target(request)?;
-        // Only a plain offset needs the group first. Otherwise both calls wait for an unresponsive leader concurrently.
-        let (group, seeked) = match &target {
-            Target::To(to) => {
-                let (group, seeked) =
-                    tokio::join!(group_page::load(request), self.validate(request, to.clone()));
-                (group?, seeked?)
-            }
+        let partitions = self.selected(request)?;
+        let to = match &target {
+            Target::To(to) => to.clone(),
             Target::Offset(offset) => {
-                let group = group_page::load(request).await?;
-                let to = target::same_offset(*offset, &group, &self.selected(request)?);
-                (group, self.validate(request, to).await?)
+                target::same_offset(*offset, &group_page::load(request).await?, &partitions)
             }
         };
+        let seek = groups::Seek { group: self.group.clone(), partitions, to, validate_only: false };
+        let (effects, result) = effects::review(request, Change::Seek(seek)).await?;
+        let seeked = seeked(result);
         if seeked.moves.is_empty() {
             require_success(&seeked)?;
             return Err(Error::invalid(format!("group {} has no matching partitions to move", self.group)));
         }
         let plan = plan::encode(request, &seeked.moves)?;
-        Ok(html! { (review::effects(&group, &target, &seeked)) (ui::hidden(PLAN, &plan)) })
+        Ok(html! { (effects) (review::offsets(&target, &seeked)) (ui::hidden(PLAN, &plan)) })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
@@ -127,11 +124,11 @@ impl Action for Seek {
         let to = SeekTo::Offsets(offsets);
         let seek =
             groups::Seek { group: self.group.clone(), partitions: Vec::new(), to, validate_only: false };
-        let Request { broker, context, .. } = request;
+        // As a change, explicit offsets would reopen the jobs that were settled after the dry run.
         let seeked = if is_queue && target.is_skip() {
-            broker.skip_queue_records(context, seek).await?
+            request.broker.skip_queue_records(&request.context, seek).await?
         } else {
-            broker.seek_group(context, seek).await?
+            seeked(effects::apply(request, Change::Seek(seek)).await?)
         };
         require_success(&seeked)?;
         let clamped = seeked.moves.iter().filter(|step| step.clamped_from.is_some()).count();
@@ -150,14 +147,6 @@ impl Action for Seek {
 }
 
 impl Seek {
-    async fn validate(&self, request: &Request, to: SeekTo) -> Result<Seeked, Error> {
-        let partitions = self.selected(request)?;
-        let seek = groups::Seek { group: self.group.clone(), partitions, to, validate_only: true };
-        Box::pin(request.broker.seek_group(&request.context, seek))
-            .await
-            .map_err(|error| Error::of_read(&error))
-    }
-
     fn target(&self, request: &Request) -> Result<Target, Error> {
         Target::parse(&self.to, request.clock.wall()).map_err(Error::invalid)
     }
@@ -207,6 +196,10 @@ async fn copy_metadata(
             metadata.remove(&(commit.topic.clone(), commit.partition, commit.offset)).unwrap_or_default();
     }
     Ok(())
+}
+
+fn seeked(result: ChangeResult) -> Seeked {
+    if let ChangeResult::Seeked(seeked) = result { seeked } else { Seeked::default() }
 }
 
 fn require_success(seeked: &Seeked) -> Result<(), Error> {

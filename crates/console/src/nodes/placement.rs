@@ -10,7 +10,6 @@ use crate::ui;
 use crate::url::Url;
 use flotilla_broker::membership::MovePartition;
 use flotilla_broker::routes::PartitionRoute;
-use flotilla_types::format::size;
 use flotilla_types::{NodeId, PartitionId, Reason, TopicName, shell};
 use maud::{Markup, html};
 
@@ -137,7 +136,7 @@ impl Action for Move {
         let hint = "One ID for each replica, the preferred leader first.";
         let options = [("true", "Pin it to these nodes"), ("false", "Allow the balancer to move it")];
         Ok(Some(html! {
-            p { (ui::text(&target.name())) " is on " (names(&current)) ". It stays available while it moves." }
+            p { (ui::text(&target.name())) " is assigned to " (names(&current)) ". It stays available while it moves." }
             (ui::field(TO, "Node IDs").value(&params.text(TO).map_or_else(|| format_ids(&current), str::to_owned)).hint(hint).required())
             (ui::select(PIN, "Afterwards", &options, params.text(PIN).unwrap_or("true")))
         }))
@@ -168,23 +167,10 @@ impl Action for Move {
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
         self.send(request, true).await?;
-        let states = request.broker.topic_states(&request.context).await?;
-        let route = self.target.route(request)?;
-        let state = states
-            .topics
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .find(|state| state.shard == route.shard && state.known);
-        let added: Vec<&NodeId> = self.to.iter().filter(|node| !route.replicas.contains(node)).collect();
-        let removed = route.replicas.iter().filter(|node| !self.to.contains(node));
         Ok(html! {
-            @if added.is_empty() {
-                p { "The partition keeps its nodes, so no data is copied." }
-            } @else {
-                p {
-                    "The partition" @if let Some(state) = state { " (" (size(state.size_bytes)) ")" }
-                    " is copied to " (names(added)) " and then deleted from " (names(removed)) "."
-                }
+            p {
+                "The partition will be on " (names(&self.to)) ". It is copied to those that do not have it, "
+                "and then deleted from all other nodes."
             }
             p { "Its preferred leader is " (names(self.to.first())) "." }
         })

@@ -1,20 +1,16 @@
 //! The action that changes a queue's policy and settings.
 
 use super::fields::{self, Changes};
-use crate::action::{Action, Outcome};
+use crate::action::{Action, Outcome, effects};
 use crate::error::Error;
 use crate::group_page::{self, DETAIL, GROUP};
 use crate::params::Params;
 use crate::request::Request;
 use crate::url::Url;
-use flotilla_broker::queue::UpdateQueue;
-use flotilla_types::GroupId;
+use flotilla_broker::Change;
 use maud::Markup;
 
-pub(super) struct Edit {
-    group: GroupId,
-    changes: Changes,
-}
+pub(super) struct Edit(Changes);
 
 impl Action for Edit {
     const PATH: &'static str = group_page::EDIT;
@@ -32,30 +28,29 @@ impl Action for Edit {
     }
 
     fn parse(params: &Params) -> Result<Self, Error> {
-        let (group, changes) = (group_page::id(params)?, Changes::parse(params)?);
-        if changes.is_empty() {
+        let changes = Changes::parse(params, group_page::id(params)?)?;
+        if changes.queue.fields.is_empty() && changes.queue.settings.is_empty() {
             return Err(Error::invalid("no field was changed"));
         }
-        Ok(Self { group, changes })
+        Ok(Self(changes))
     }
 
     fn name(&self) -> String {
-        self.group.to_string()
+        self.0.queue.group.to_string()
     }
 
     fn command(&self) -> String {
-        self.changes.command("queue update", &[], &[("--group", self.group.to_string())])
+        self.0.command("queue update", &[], &[("--group", self.name())])
+    }
+
+    fn change(&self) -> Option<Change> {
+        Some(Change::UpdateQueue(self.0.queue.clone()))
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
-        let policy = self.changes.applied_to(group_page::load_queue(request).await?.policy)?;
-        let changes = self.changes.settings.clone();
-        let update = UpdateQueue { group: self.group.clone(), topics: Vec::new(), policy, changes };
-        let updated = request.broker.update_queue_group(&request.context, update).await?;
-        Ok(Outcome {
-            message: format!("Updated queue {}", self.group),
-            warnings: updated.warnings.into_iter().map(|warning| warning.message).collect(),
-            next: group_page::url(DETAIL, &self.group),
-        })
+        let queue = &self.0.queue;
+        let warnings = fields::warnings(effects::apply(request, Change::UpdateQueue(queue.clone())).await?);
+        let message = format!("Updated queue {}", queue.group);
+        Ok(Outcome { message, warnings, next: group_page::url(DETAIL, &queue.group) })
     }
 }

@@ -5,8 +5,9 @@
 use crate::error::Error;
 use crate::params::Params;
 use crate::ui;
-use flotilla_broker::queue::{Policy, Setting, Settings};
-use flotilla_types::{duration, shell};
+use flotilla_broker::ChangeResult;
+use flotilla_broker::queue::{Policy, PolicyField, QueueChange, Setting, Settings};
+use flotilla_types::{GroupId, duration, shell};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use std::time::Duration;
 struct Field {
     /// The flag of the CLI.
     name: &'static str,
+    id: PolicyField,
     label: &'static str,
     hint: &'static str,
     get: fn(&Policy) -> String,
@@ -25,6 +27,7 @@ const ORDER: &str = "order";
 const FIELDS: [Field; 6] = [
     Field {
         name: "max-deliveries",
+        id: PolicyField::MaxDeliveries,
         label: "Max attempts",
         hint: "A job is dead after this many failures",
         get: |policy| policy.max_deliveries.to_string(),
@@ -32,6 +35,7 @@ const FIELDS: [Field; 6] = [
     },
     Field {
         name: "lease-duration",
+        id: PolicyField::LeaseDuration,
         label: "Lease",
         hint: "A silent worker loses its job after this time",
         get: |policy| time(policy.lease_ms),
@@ -39,6 +43,7 @@ const FIELDS: [Field; 6] = [
     },
     Field {
         name: "backoff-initial",
+        id: PolicyField::BackoffInitial,
         label: "Backoff",
         hint: "The wait after the first failure",
         get: |policy| time(policy.backoff.initial_ms),
@@ -46,6 +51,7 @@ const FIELDS: [Field; 6] = [
     },
     Field {
         name: "backoff-max",
+        id: PolicyField::BackoffMax,
         label: "Max backoff",
         hint: "The longest wait between attempts",
         get: |policy| time(policy.backoff.max_ms),
@@ -53,6 +59,7 @@ const FIELDS: [Field; 6] = [
     },
     Field {
         name: "max-in-flight",
+        id: PolicyField::MaxInFlight,
         label: "Max running",
         hint: "In each partition",
         get: |policy| policy.max_in_flight.to_string(),
@@ -60,6 +67,7 @@ const FIELDS: [Field; 6] = [
     },
     Field {
         name: ORDER,
+        id: PolicyField::Order,
         label: "Order",
         hint: "",
         get: |policy| if policy.order_by_key { "key" } else { "none" }.to_owned(),
@@ -120,27 +128,28 @@ pub(super) fn render(params: &Params, policy: &Policy, settings: &Settings) -> M
 
 /// What a submitted form changes.
 pub(super) struct Changes {
-    /// Indexes of [`FIELDS`] with valid values.
-    policy: Vec<(usize, String)>,
-    pub settings: Vec<Setting>,
+    pub queue: QueueChange,
+    /// The options of the CLI for the changed fields of the policy.
+    options: Vec<(String, String)>,
 }
 
 impl Changes {
-    pub fn parse(params: &Params) -> Result<Self, Error> {
+    pub fn parse(params: &Params, group: GroupId) -> Result<Self, Error> {
         let changed = |name: &str| {
             let was = params.raw(&initial(name)).unwrap_or_default();
             params.raw(name).map(str::trim).filter(|text| *text != was)
         };
-        let mut changes = Self { policy: Vec::new(), settings: Vec::new() };
-        for (index, field) in FIELDS.iter().enumerate() {
+        let (mut queue, mut options) = (QueueChange::new(group), Vec::new());
+        for field in FIELDS {
             let Some(text) = changed(field.name) else { continue };
-            params.required_with(field.name, |_| (field.set)(&mut Policy::default(), text))?;
-            changes.policy.push((index, text.to_owned()));
+            params.required_with(field.name, |_| (field.set)(&mut queue.policy, text))?;
+            queue.fields.push(field.id);
+            options.push((format!("--{}", field.name), text.to_owned()));
         }
         for setting in Setting::all() {
             let Some(text) = changed(setting.name) else { continue };
             let parsed = Setting::parse(setting.name, Some(text).filter(|text| !text.is_empty()));
-            changes.settings.push(match parsed.map_err(|error| Error::invalid(error.to_string()))? {
+            queue.settings.push(match parsed.map_err(|error| Error::invalid(error.to_string()))? {
                 Setting::Filter(Some(_)) => {
                     let filter = params.required_with(setting.name, flotilla_filter::Filter::parse)?;
                     Setting::Filter(Some(filter.as_str().to_owned()))
@@ -148,27 +157,14 @@ impl Changes {
                 other => other,
             });
         }
-        Ok(changes)
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.policy.is_empty() && self.settings.is_empty()
-    }
-
-    pub fn applied_to(&self, mut policy: Policy) -> Result<Policy, Error> {
-        for (index, text) in &self.policy {
-            (FIELDS[*index].set)(&mut policy, text).map_err(Error::invalid)?;
-        }
-        Ok(policy)
+        Ok(Self { queue, options })
     }
 
     pub fn command(&self, path: &str, names: &[&str], first: &[(&str, String)]) -> String {
         let mut options: Vec<(String, String)> =
             first.iter().map(|(flag, value)| ((*flag).to_owned(), value.clone())).collect();
-        options.extend(
-            self.policy.iter().map(|(index, text)| (format!("--{}", FIELDS[*index].name), text.clone())),
-        );
-        options.extend(self.settings.iter().map(|setting| match setting.text() {
+        options.extend(self.options.iter().cloned());
+        options.extend(self.queue.settings.iter().map(|setting| match setting.text() {
             Some(text) => ("--set".to_owned(), format!("{}={text}", setting.name())),
             None => ("--unset".to_owned(), setting.name().replace('_', "-")),
         }));
@@ -176,4 +172,9 @@ impl Changes {
             options.iter().map(|(flag, value)| (flag.as_str(), Some(value.as_str()))).collect();
         shell::command(path, names, &options)
     }
+}
+
+pub(super) fn warnings(result: ChangeResult) -> Vec<String> {
+    let ChangeResult::Queue(group) = result else { return Vec::new() };
+    group.warnings.into_iter().map(|warning| warning.message).collect()
 }

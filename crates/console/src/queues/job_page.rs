@@ -116,6 +116,7 @@ fn details(address: &RecordPosition, job: &Job, letter: Option<&DeadLetter>, now
         ("Sent", job.enqueued),
         ("First attempt", letter.and_then(|letter| letter.first_delivery)),
         ("Due", job.due),
+        ("Expires", job.expires),
         ("Lease ends", job.lease_expires),
         ("Dead since", letter.map(|letter| letter.at)),
     ];

@@ -112,7 +112,7 @@ impl Listing {
         let ranges = self.page.extents.values().map(|extent| &extent.selected);
         let total: u64 = ranges.map(|range| range.end.get() - range.start.get()).sum();
         let fraction = (total.saturating_sub(self.page.remaining) as f64 / total.max(1) as f64).min(0.99);
-        let caption = format!("About {:.0}% of {} records searched", fraction * 100.0, ui::number(total));
+        let caption = format!("About {:.0}% of {} offsets searched", fraction * 100.0, ui::number(total));
         html! {
             div.search-progress.inline {
                 (ui::meter("Search progress", fraction, Tone::Info, caption))

@@ -42,7 +42,7 @@ impl Action for Create {
             partition_count: fields::parse_count(params, PARTITIONS, TOPIC_MAX_PARTITIONS)?.unwrap_or(0),
             replication_factor: fields::parse_count(params, FACTOR, REPLICATION_MAX)?.unwrap_or(0),
             config,
-            labels: fields::parse_labels(params)?,
+            labels: fields::parse_labels(params.text(LABELS).unwrap_or_default())?,
             validate_only: false,
         }))
     }

@@ -6,14 +6,11 @@ use crate::params::Params;
 use crate::topic_page::{self, LIST, TOPIC};
 use crate::ui;
 use crate::url::Url;
-use flotilla_broker::routes::TopicRoute;
 use flotilla_types::topic::{Kind, SETTINGS, Setting, Value};
-use flotilla_types::{Reason, SchemaCheck, TopicId, TopicName, shell};
+use flotilla_types::{SchemaCheck, TopicName, shell};
 use maud::{Markup, Render, html};
 use std::collections::BTreeMap;
 
-/// The hidden field with the ID of the topic that the form was displayed for.
-pub(super) const ID: &str = "id";
 pub(super) const PARTITIONS: &str = "partitions";
 pub(super) const LABELS: &str = "labels";
 
@@ -71,28 +68,16 @@ pub(super) fn parse_count(params: &Params, name: &str, max: u32) -> Result<Optio
     })
 }
 
-pub(super) fn parse_labels(params: &Params) -> Result<Labels, Error> {
+pub(super) fn parse_labels(text: &str) -> Result<Labels, Error> {
     let invalid = |why: String| Error::invalid(format!("invalid labels: {why}"));
     let mut labels = Labels::new();
-    for (name, value) in escapes::parse_pairs(params.text(LABELS).unwrap_or_default()).map_err(invalid)? {
+    for (name, value) in escapes::parse_pairs(text).map_err(invalid)? {
         let value = String::from_utf8(value).map_err(|_| invalid(format!("{name} is not valid UTF-8")))?;
         if labels.insert(name.clone(), value).is_some() {
             return Err(invalid(format!("{name} is specified more than once")));
         }
     }
     Ok(labels)
-}
-
-pub(super) fn parse_id(params: &Params) -> Result<Option<TopicId>, Error> {
-    params.optional_with(ID, |text| TopicId::from_wire(text).ok_or("expected a topic ID"))
-}
-
-pub(super) fn require_same(topic: &TopicRoute, id: Option<TopicId>) -> Result<(), Error> {
-    if id == Some(topic.id) {
-        return Ok(());
-    }
-    let message = format!("topic {} was deleted and recreated after the form was opened", topic.name);
-    Err(Error::new(Reason::NotFound, message).with_remedy("Go back and open the form again."))
 }
 
 /// A tab of the form's topic.

@@ -52,11 +52,11 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     let listing = Listing::new(request, &KEYS)?;
     let filter = request.params.choice(SHOW, &FILTERS.map(|(name, _, filter)| (name, filter)))?;
     let states = request.broker.topic_states(&request.context).await?;
-    let totals = Totals::of(states.topics.iter().flat_map(|state| &state.partitions));
+    let totals = Totals::of(&states.topics);
     let rows: Vec<Row> = states
         .topics
         .iter()
-        .map(|state| Row { topic: Arc::clone(&state.route), totals: Totals::of(&state.partitions) })
+        .map(|state| Row { topic: Arc::clone(&state.route), totals: Totals::of([state]) })
         .collect();
     let summary = html! {
         (ui::stats(html! { (ui::stat("Topics", ui::number(rows.len() as u64))) (totals.figures()) }))

@@ -1,6 +1,6 @@
 //! The partitions of a topic: leaders, replicas, offsets and sizes.
 
-use super::totals::{Health, Totals, records};
+use super::totals::{Health, Totals, at_most, records};
 use crate::error::Error;
 use crate::listing::{Listing, SortKey};
 use crate::node_page;
@@ -29,7 +29,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     let states = request.broker.topic_states(&request.context).await?;
     let state = states.topics.iter().find(|state| state.route.id == topic.id);
     let partitions = state.map(|state| state.partitions.as_slice()).unwrap_or_default();
-    let totals = Totals::of(partitions);
+    let totals = Totals::of(state);
     let selected = partitions.iter().filter(|state| shows_all || Health::of(state) != Health::Healthy);
     let (shown, pagination) = listing.page(selected.collect());
     let content = if shown.is_empty() {
@@ -38,7 +38,9 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         let may_read = topic_page::may(request, Permission::Read, &topic.name);
         let columns: Vec<Column> =
             columns(&listing).into_iter().chain(node_page::action_column(request)).collect();
-        ui::table("Partitions", &columns, html! { @for state in shown { (row(request, state, may_read)) } })
+        let is_compacted = topic.resolved.cleanup.is_compacted();
+        let rows = html! { @for state in shown { (row(request, state, may_read, is_compacted)) } };
+        ui::table("Partitions", &columns, rows)
     };
     let command = shell::command("topic describe", &[topic.name.as_str()], &[("--partitions", None)]);
     let panel = ui::panel("Partitions", content)
@@ -61,7 +63,7 @@ fn columns(listing: &Listing<'_, PartitionState>) -> [Column; 8] {
     ]
 }
 
-fn row(request: &Request, state: &PartitionState, may_read: bool) -> Markup {
+fn row(request: &Request, state: &PartitionState, may_read: bool, is_compacted: bool) -> Markup {
     let number = state.partition.get();
     let known = |value: String| html! { @if state.known { (value) } @else { (ui::missing()) } };
     html! {
@@ -84,7 +86,10 @@ fn row(request: &Request, state: &PartitionState, may_read: bool) -> Markup {
                     div.detail { a href=(crate::transactions::of_topic(&state.topic)) { "open transaction" } " at " (state.last_stable.get()) }
                 }
             }
-            td.number { (known(ui::number(records(state)))) }
+            td.number {
+                @if is_compacted && state.known && records(state) > 0 { (at_most(records(state))) }
+                @else { (known(ui::number(records(state)))) }
+            }
             td.number { (known(size(state.size_bytes))) }
             (node_page::action_cell(request, state))
         }

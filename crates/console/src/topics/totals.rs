@@ -2,7 +2,7 @@
 
 use crate::partial;
 use crate::ui::{self, Tone};
-use flotilla_broker::monitor::MissingNodes;
+use flotilla_broker::monitor::{MissingNodes, TopicState};
 use flotilla_broker::partitions::PartitionState;
 use flotilla_types::format::size;
 use maud::{Markup, html};
@@ -51,12 +51,16 @@ pub(super) struct Totals {
     pub health: Health,
     /// Whether a partition was not reported, so that `records` and `bytes` are lower bounds.
     is_partial: bool,
+    /// Whether `records` includes the offsets of a compacted topic, and is therefore an upper bound.
+    has_gaps: bool,
 }
 
 impl Totals {
-    pub fn of<'a>(partitions: impl IntoIterator<Item = &'a PartitionState>) -> Self {
+    pub fn of<'a>(topics: impl IntoIterator<Item = &'a TopicState>) -> Self {
         let mut totals = Self::default();
-        for partition in partitions {
+        for (topic, partition) in
+            topics.into_iter().flat_map(|of| of.partitions.iter().map(move |one| (of, one)))
+        {
             let health = Health::of(partition);
             totals.partitions += 1;
             totals.unhealthy += u64::from(health != Health::Healthy);
@@ -64,12 +68,17 @@ impl Totals {
             totals.bytes += partition.size_bytes;
             totals.health = totals.health.max(health);
             totals.is_partial |= !partition.known;
+            totals.has_gaps |= topic.route.resolved.cleanup.is_compacted() && records(partition) > 0;
         }
         totals
     }
 
     pub fn record_count(&self) -> Markup {
-        partial::count(self.records, self.is_partial)
+        match (self.has_gaps, self.is_partial) {
+            (false, is_partial) => partial::count(self.records, is_partial),
+            (true, false) => at_most(self.records),
+            (true, true) => ui::missing(),
+        }
     }
 
     pub fn size(&self) -> Markup {
@@ -98,7 +107,12 @@ impl Totals {
     }
 }
 
-/// The retained offsets, which include those of aborted records.
+/// The number of records in this many offsets of a compacted topic.
+pub(super) fn at_most(offsets: u64) -> Markup {
+    html! { span title="Compaction leaves gaps between offsets" { "≤ " (ui::number(offsets)) } }
+}
+
+/// The retained offsets, which include those of aborted and compacted records.
 pub(super) fn records(partition: &PartitionState) -> u64 {
     partition.skipped.count_between(partition.log_start.get(), partition.high_watermark.get())
 }

@@ -2,45 +2,36 @@
 //!
 //! The dry run resolves the position to offsets, and the form submits those. Records that arrive in between are kept.
 
-use super::fields::{self, ID, Options, PARTITIONS};
-use crate::action::{Action, Outcome};
+use super::fields::{self, Options, PARTITIONS};
+use crate::action::{Action, Outcome, effects};
 use crate::error::Error;
 use crate::params::Params;
 use crate::request::Request;
 use crate::topic_page::{self, TOPIC};
-use crate::ui::{self, Column};
+use crate::ui;
 use crate::url::Url;
 use flotilla_broker::monitor::OffsetRange;
-use flotilla_broker::{TopicUsage, admin};
+use flotilla_broker::{Change, ChangeResult, admin};
 use flotilla_types::limits::TOPIC_MAX_PARTITIONS;
 use flotilla_types::plural::counted;
 use flotilla_types::position::Point;
-use flotilla_types::{Offset, PartitionId, Reason, TopicId, TopicName};
-use futures::future::try_join_all;
+use flotilla_types::{Failure, Offset, PartitionId, Reason, TopicName};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
 const BEFORE: &str = "before";
 /// The hidden field with the result of the dry run, such as `0:15,2:7`.
 const PLAN: &str = "plan";
-const PARTITIONS_SHOWN: usize = 20;
-/// The broker trims the partitions of one call sequentially, so a large topic takes several concurrent calls.
-const PARTITIONS_PER_CALL: usize = 100;
+
+/// Partitions with their new start offsets.
+type Plan = Vec<(u32, u64)>;
 
 pub(super) struct Trim {
     topic: TopicName,
-    id: Option<TopicId>,
     before: String,
     /// Empty for all partitions.
     partitions: BTreeSet<u32>,
-    plan: Vec<(u32, u64)>,
-}
-
-/// The offsets to delete from a partition.
-struct Cut {
-    partition: u32,
-    start: u64,
-    new_start: u64,
+    plan: Option<Plan>,
 }
 
 impl Action for Trim {
@@ -62,11 +53,10 @@ impl Action for Trim {
             params.optional_with(PLAN, |text| parse_plan(text).ok_or("expected the result of a dry run"))?;
         Ok(Self {
             topic: params.required_with(TOPIC, TopicName::new)?,
-            id: fields::parse_id(params)?,
             before: params
                 .required_with(BEFORE, |text| Point::parse(text.trim(), 0).map(|_| text.trim().to_owned()))?,
             partitions: params.partitions(PARTITIONS)?,
-            plan: plan.unwrap_or_default(),
+            plan,
         })
     }
 
@@ -84,34 +74,36 @@ impl Action for Trim {
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
         let topic = topic_page::load(request)?;
         let point = Point::parse(&self.before, request.clock.wall()).map_err(Error::invalid)?;
+        if topic.resolved.cleanup.is_compacted()
+            && matches!(point, Point::AfterStart(_) | Point::BeforeEnd(_))
+        {
+            let message =
+                format!("topic {} is compacted, so its offsets do not count its records", self.topic);
+            return Err(Error::invalid(message).with_remedy("Specify an offset or a time."));
+        }
         let time = if let Point::Time(time) = point { Some(time) } else { None };
-        let ranges = request.broker.offset_ranges(&request.context, &self.topic, time).await?;
-        let cuts = self.cuts(point, &ranges)?;
+        let plan =
+            self.resolve(point, &request.broker.offset_ranges(&request.context, &self.topic, time).await?)?;
+        let (effects, result) = effects::review(request, self.trim(&plan)).await?;
+        if let ChangeResult::Trimmed(failed) = result
+            && let Some(first) = failed.into_iter().next()
+        {
+            let message = format!("partition {}: {}", first.partition, first.failure.message);
+            return Err(Error::of(Failure { message, ..first.failure }));
+        }
         let plan: Vec<String> =
-            cuts.iter().map(|cut| format!("{}:{}", cut.partition, cut.new_start)).collect();
-        let usage = TopicUsage { trim: !cuts.is_empty(), ..TopicUsage::default() };
-        let warnings = request.broker.usage_warnings(&request.context, &self.topic, usage).await?;
-        Ok(html! {
-            (effects(&cuts))
-            @for warning in warnings { p { (warning) } }
-            (ui::hidden(PLAN, &plan.join(",")))
-            (ui::hidden(ID, &topic.id.to_wire()))
-        })
+            plan.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect();
+        Ok(html! { (effects) (ui::hidden(PLAN, &plan.join(","))) })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
-        fields::require_same(&*topic_page::load(request)?, self.id)?;
-        let mut calls = Vec::new();
-        for chunk in self.plan.chunks(PARTITIONS_PER_CALL) {
-            let trims = chunk.iter().map(|&(partition, offset)| admin::Trim {
-                topic: self.topic.clone(),
-                partition: PartitionId(partition),
-                before: Some(Offset(offset)),
-            });
-            calls.push(request.broker.trim(&request.context, trims.collect()));
-        }
-        let failed = try_join_all(calls).await?.concat();
-        let trimmed = counted(self.plan.len() - failed.len(), "partition");
+        let plan =
+            self.plan.as_ref().ok_or_else(|| Error::invalid("the result of the dry run is missing"))?;
+        let failed = match effects::apply(request, self.trim(plan)).await? {
+            ChangeResult::Trimmed(failed) => failed,
+            _ => Vec::new(),
+        };
+        let trimmed = counted(plan.len() - failed.len(), "partition");
         if let Some(first) = failed.first() {
             let mut failure = first.failure.clone();
             failure.outcome_unknown = failed.iter().any(|trim| trim.failure.outcome_unknown);
@@ -129,8 +121,17 @@ impl Action for Trim {
 }
 
 impl Trim {
+    fn trim(&self, plan: &Plan) -> Change {
+        let trims = plan.iter().map(|&(partition, offset)| admin::Trim {
+            topic: self.topic.clone(),
+            partition: PartitionId(partition),
+            before: Some(Offset(offset)),
+        });
+        Change::Trim(trims.collect())
+    }
+
     /// Omits the partitions that have nothing to delete.
-    fn cuts(&self, point: Point, ranges: &[Option<OffsetRange>]) -> Result<Vec<Cut>, Error> {
+    fn resolve(&self, point: Point, ranges: &[Option<OffsetRange>]) -> Result<Plan, Error> {
         let topic = &self.topic;
         if let Some(last) = self.partitions.last().filter(|last| **last as usize >= ranges.len()) {
             return Err(Error::invalid(format!(
@@ -138,7 +139,7 @@ impl Trim {
                 ranges.len() - 1
             )));
         }
-        let mut cuts = Vec::new();
+        let mut plan = Vec::new();
         for (partition, range) in (0u32..).zip(ranges) {
             if !self.partitions.is_empty() && !self.partitions.contains(&partition) {
                 continue;
@@ -158,20 +159,18 @@ impl Trim {
                 Point::BeforeEnd(count) => end.saturating_sub(count),
                 Point::Time(_) => at_time,
             };
-            if new_start > end {
-                return Err(Error::invalid(format!(
-                    "offset {new_start} is beyond the end of {topic}/{partition}, which is {end}"
-                )));
-            }
             if new_start > start {
-                cuts.push(Cut { partition, start, new_start });
+                plan.push((partition, new_start));
             }
         }
-        Ok(cuts)
+        if plan.is_empty() {
+            return Err(Error::invalid("there are no records before this position"));
+        }
+        Ok(plan)
     }
 }
 
-fn parse_plan(text: &str) -> Option<Vec<(u32, u64)>> {
+fn parse_plan(text: &str) -> Option<Plan> {
     let entries = text.splitn(TOPIC_MAX_PARTITIONS as usize, ',').map(|entry| {
         let (partition, offset) = entry.split_once(':')?;
         partition.parse::<u32>().ok().zip(offset.parse::<u64>().ok())
@@ -182,37 +181,12 @@ fn parse_plan(text: &str) -> Option<Vec<(u32, u64)>> {
 fn form(params: &Params) -> Markup {
     let field = |name: &str, label: &str| ui::field(name, label).value(params.text(name).unwrap_or_default());
     let hint = html! {
-        "An offset, a time such as " code { "@-24h" } ", " code { "-100" } " to keep the last 100, or " code { "end" }
+        "An offset, a time such as " code { "@-24h" } ", " code { "-100" } " to keep the last 100 offsets, or " code { "end" }
     };
     html! {
         div.fields {
             (field(BEFORE, "Delete records before").required().hint(hint))
             (field(PARTITIONS, "Partitions").placeholder("All").hint("Comma-separated numbers"))
         }
-    }
-}
-
-fn effects(cuts: &[Cut]) -> Markup {
-    if cuts.is_empty() {
-        return html! { p { "There are no records before this position." } };
-    }
-    let total: u64 = cuts.iter().map(|cut| cut.new_start - cut.start).sum();
-    let columns = [Column::text("Partition"), Column::number("New start offset"), Column::number("Deleted")];
-    let rows = html! {
-        @for cut in cuts.iter().take(PARTITIONS_SHOWN) {
-            tr {
-                th scope="row" { (cut.partition) }
-                td.number { (cut.new_start) }
-                td.number { (ui::number(cut.new_start - cut.start)) }
-            }
-        }
-    };
-    html! {
-        p {
-            "This deletes " (counted(ui::number(total), "record")) " from " (counted(cuts.len(), "partition"))
-            ", even if groups have not consumed them. It cannot be undone."
-        }
-        (ui::table("Records to delete", &columns, rows))
-        @if cuts.len() > PARTITIONS_SHOWN { p { "The first " (PARTITIONS_SHOWN) " partitions are listed." } }
     }
 }

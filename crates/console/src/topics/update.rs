@@ -3,8 +3,8 @@
 //! The form carries the initial text of each field. Only edited fields are sent, so concurrent changes to the others are kept.
 
 use super::escapes;
-use super::fields::{self, ID, LABELS, Labels, Options, PARTITIONS};
-use crate::action::{Action, Outcome};
+use super::fields::{self, LABELS, Labels, Options, PARTITIONS};
+use crate::action::{Action, Outcome, effects};
 use crate::error::Error;
 use crate::params::Params;
 use crate::request::Request;
@@ -13,14 +13,16 @@ use crate::ui;
 use crate::url::Url;
 use flotilla_broker::admin::UpdateTopic;
 use flotilla_broker::routes::TopicRoute;
-use flotilla_types::format::size;
+use flotilla_broker::{Change, ChangeResult};
 use flotilla_types::limits::TOPIC_MAX_PARTITIONS;
-use flotilla_types::topic::{Entry, Kind, ResolvedSettings, SETTINGS, TopicSettings};
-use flotilla_types::{TopicId, TopicName, duration};
+use flotilla_types::topic::{Entry, Kind, SETTINGS};
+use flotilla_types::{TopicId, TopicName};
 use http::StatusCode;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
-use std::time::Duration;
+
+/// The hidden field with the ID of the topic that the form was displayed for.
+const ID: &str = "id";
 
 pub(super) struct Update {
     topic: TopicName,
@@ -29,7 +31,9 @@ pub(super) struct Update {
     initial: BTreeMap<&'static str, String>,
     settings: Vec<Entry>,
     partitions: Option<u32>,
-    labels: Option<Labels>,
+    /// The labels that were added or edited, and the names of those that were removed.
+    labels: Labels,
+    removed_labels: Vec<String>,
 }
 
 impl Action for Update {
@@ -60,13 +64,20 @@ impl Action for Update {
         }
         let partitions = fields::parse_count(params, PARTITIONS, TOPIC_MAX_PARTITIONS)?
             .filter(|_| initial.contains_key(PARTITIONS));
-        let labels = initial.contains_key(LABELS).then(|| fields::parse_labels(params)).transpose()?;
+        let (mut labels, mut removed_labels) = (Labels::new(), Vec::new());
+        if let Some(text) = initial.remove(LABELS) {
+            let before = fields::parse_labels(&text)?;
+            labels = fields::parse_labels(params.text(LABELS).unwrap_or_default())?;
+            removed_labels.extend(before.keys().filter(|name| !labels.contains_key(*name)).cloned());
+            labels.retain(|name, value| before.get(name) != Some(value));
+        }
         // An empty mask would reset all settings.
-        if settings.is_empty() && partitions.is_none() && labels.is_none() {
+        if settings.is_empty() && partitions.is_none() && labels.is_empty() && removed_labels.is_empty() {
             return Err(Error::invalid("no field was changed"));
         }
-        let (topic, id) = (params.required_with(TOPIC, TopicName::new)?, fields::parse_id(params)?);
-        Ok(Self { topic, id, initial, settings, partitions, labels })
+        let topic = params.required_with(TOPIC, TopicName::new)?;
+        let id = params.optional_with(ID, |text| TopicId::from_wire(text).ok_or("expected a topic ID"))?;
+        Ok(Self { topic, id, initial, settings, partitions, labels, removed_labels })
     }
 
     fn name(&self) -> String {
@@ -82,134 +93,59 @@ impl Action for Update {
                 None => options.add("unset", [setting.name]),
             }
         }
-        match &self.labels {
-            Some(labels) if labels.is_empty() => options.add("unset", [LABELS]),
-            Some(labels) => options.add_labels(labels),
-            None => {}
-        }
+        options.add_labels(&self.labels);
+        options.add("unset", self.removed_labels.iter().map(|name| format!("labels.{name}")));
         options.command("topic update", &self.topic)
     }
 
     fn is_destructive(&self) -> bool {
-        self.partitions.is_some()
-            || self.changes_cleanup()
-            || self.lowered(|limits| limits.retention).is_some()
-            || self.lowered(|limits| limits.retention_bytes).is_some()
+        self.partitions.is_some() || self.settings.iter().any(|(setting, _)| setting.kind == Kind::Cleanup)
+    }
+
+    fn change(&self) -> Option<Change> {
+        Some(Change::UpdateTopic(self.update()))
     }
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
-        let (after, warnings) = self.send(request, true).await?;
-        let mut effects = Vec::new();
-        // A new cleanup policy may activate limits that the form leaves unchanged.
-        let (retention, retention_bytes) = if self.changes_cleanup() {
-            let effect = if after.cleanup.is_compacted() {
-                "Compaction keeps only the latest record of each key. New records must have a key."
-            } else {
-                "The topic is not compacted."
-            };
-            effects.push(effect.to_owned());
-            (after.retention, after.retention_bytes)
-        } else {
-            (
-                after.retention.and(self.lowered(|limits| limits.retention)),
-                self.lowered(|limits| limits.retention_bytes),
-            )
-        };
-        if let Some(retention) = retention {
-            effects.push(self.expired(request, retention).await?);
-        }
-        if let Some(limit) = retention_bytes {
-            let topic = request.broker.get_topic(&request.context, &self.topic).await?;
-            let excess = topic.partitions.iter().map(|state| state.size_bytes.saturating_sub(limit)).sum();
-            let bound = if topic.partitions.iter().all(|state| state.known) { "about" } else { "at least" };
-            effects.push(format!(
-                "The oldest records beyond {} per partition are deleted, even if unconsumed: currently {bound} {}.",
-                size(limit),
-                size(excess)
-            ));
-        }
-        if let Some(count) = self.partitions {
-            effects.push(format!(
-                "The partition count increases to {count} and cannot be reduced again. Keys map to different partitions, \
-                 so new records may be consumed before older ones with the same key."
-            ));
-        }
-        Ok(html! { @for effect in effects.into_iter().chain(warnings) { p { (effect) } } })
+        let (effects, result) = effects::review(request, Change::UpdateTopic(self.update())).await?;
+        let warnings = self.warnings(request, result).await;
+        Ok(html! { (effects) @for warning in warnings { p { (ui::text(&warning)) } } })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
-        let (_, warnings) = self.send(request, false).await?;
+        self.require_unchanged(&*topic_page::load(request)?)?;
+        let result = effects::apply(request, Change::UpdateTopic(self.update())).await?;
+        let warnings = self.warnings(request, result).await;
         let next = topic_page::url(topic_page::SETTINGS, &self.topic);
         Ok(Outcome { message: format!("Updated topic {}", self.topic), warnings, next })
     }
 }
 
 impl Update {
-    fn config(&self) -> TopicSettings {
-        self.settings.iter().copied().collect()
-    }
-
-    fn changes_cleanup(&self) -> bool {
-        self.settings.iter().any(|(setting, _)| setting.kind == Kind::Cleanup)
-    }
-
-    /// The new value of a limit, if it is lower than the initial one. `limit` returns `None` for unlimited.
-    fn lowered<T: PartialOrd>(&self, limit: fn(ResolvedSettings) -> Option<T>) -> Option<T> {
-        let mut before = TopicSettings::default();
-        for (setting, _) in &self.settings {
-            let text = &self.initial[setting.name];
-            if !text.is_empty() {
-                // The API accepts durations that have no notation here. Any change to one counts as lowering it.
-                before.set(
-                    setting,
-                    setting.parse(text).or_else(|_| setting.parse("unlimited")).unwrap_or_default(),
-                );
-            }
-        }
-        limit(self.config().resolved()).filter(|new| limit(before.resolved()).is_none_or(|old| *new < old))
-    }
-
-    async fn expired(&self, request: &Request, retention: Duration) -> Result<String, Error> {
-        let cutoff = request.clock.wall().saturating_sub_unsigned(retention.as_millis() as u64).max(0);
-        let ranges = request.broker.offset_ranges(&request.context, &self.topic, Some(cutoff)).await?;
-        let records = ranges.iter().flatten().map(|range| range.at_time.saturating_sub(range.start)).sum();
-        let bound = if ranges.iter().all(Option::is_some) { "" } else { "at least " };
-        Ok(format!(
-            "Records older than {} are deleted: currently {bound}{}. Unsettled records of queue groups are kept.",
-            duration::format(retention),
-            ui::number(records)
-        ))
-    }
-
-    async fn send(
-        &self,
-        request: &Request,
-        validate_only: bool,
-    ) -> Result<(ResolvedSettings, Vec<String>), Error> {
-        self.require_unchanged(&*topic_page::load(request)?)?;
-        let mut mask: Vec<&str> = self.settings.iter().map(|(setting, _)| setting.path).collect();
-        mask.extend(self.partitions.map(|_| "partition_count"));
-        mask.extend(self.labels.as_ref().map(|_| "labels"));
-        let update = UpdateTopic {
+    fn update(&self) -> UpdateTopic {
+        let mut fields: Vec<String> =
+            self.settings.iter().map(|(setting, _)| setting.path.to_owned()).collect();
+        fields.extend(self.partitions.map(|_| "partition_count".to_owned()));
+        fields.extend(self.labels.keys().chain(&self.removed_labels).map(|name| format!("labels.{name}")));
+        UpdateTopic {
             name: self.topic.clone(),
             id: self.id,
-            fields: mask.into_iter().map(str::to_owned).collect(),
-            config: self.config(),
-            labels: self.labels.clone().unwrap_or_default(),
+            fields,
+            config: self.settings.iter().copied().collect(),
+            labels: self.labels.clone(),
             partition_count: self.partitions.unwrap_or(0),
             replication_factor: 0,
-            validate_only,
-        };
-        let topic = request.broker.update_topic(&request.context, update.clone()).await?;
-        Ok((
-            topic.config.resolved(),
-            request.broker.topic_warnings(&request.context, &topic, Some(&update)).await,
-        ))
+            validate_only: false,
+        }
     }
 
-    /// Otherwise, an old form could lower the retention without a dry run.
+    async fn warnings(&self, request: &Request, result: ChangeResult) -> Vec<String> {
+        let ChangeResult::Topic(topic) = result else { return Vec::new() };
+        request.broker.topic_warnings(&request.context, &topic, Some(&self.update())).await
+    }
+
+    /// An old form must not overwrite a value that its user has not seen.
     fn require_unchanged(&self, topic: &TopicRoute) -> Result<(), Error> {
-        fields::require_same(topic, self.id)?;
         for (name, current) in texts(topic) {
             if self.initial.get(name).is_some_and(|initial| *initial != current) {
                 return Err(Error::invalid(format!(
@@ -248,7 +184,8 @@ fn form(topic: &TopicRoute, params: &Params) -> Markup {
             (ui::hidden(&field, params.raw(&field).unwrap_or(text)))
         }
         (fields::settings(value))
-        (ui::field(PARTITIONS, "Partitions").value(&value(PARTITIONS)).required().hint("Can only be increased"))
+        (ui::field(PARTITIONS, "Partitions").value(&value(PARTITIONS)).required()
+            .hint("Can only be increased. Keys then map to other partitions, so new records may overtake older ones"))
         (fields::labels(&value(LABELS)))
     }
 }

@@ -63,7 +63,11 @@ impl Action for Abort {
         }
         let (topics, included) = (view::topics(&found), view::included_groups(&found));
         Ok(html! {
-            p { "The transaction's records, offsets and settlements are discarded. Its producer gets an error and can start a new one." }
+            p {
+                "The transaction's records, offsets and settlements are discarded. "
+                @if found.abort_fences { "Its Kafka producer is fenced, and must be recreated." }
+                @else { "Its producer gets an error and can start a new one." }
+            }
             (ui::properties(html! {
                 (ui::property("Producer", format!("{producer}, epoch {epoch}")))
                 (ui::property("Age", view::age(&found, request.clock.wall())))

@@ -70,6 +70,7 @@ impl Calls {
             forwarding,
             propagated: None,
             needs: Default::default(),
+            consent: Default::default(),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::config::Limits;
 use crate::listener::Client;
 use crate::metrics::Metrics;
 use axum::response::{IntoResponse, Response};
-use flotilla_broker::{Broker, Context, traced};
+use flotilla_broker::{Broker, Consent, Context, traced};
 use flotilla_console::Console;
 use flotilla_tls::probe::NodePort;
 use flotilla_types::trace::Tracer;
@@ -119,7 +119,10 @@ impl Service {
             let caller = self.authenticate(head, Scheme::Aws, client, &observation).await?;
             let (_, action) = found?;
             let (body, _reservation) = self.read_body(body, sqs::BODY).await?;
-            let context = self.call_context(head, caller, client, &observation);
+            let context = Context {
+                consent: Consent::Protocol,
+                ..self.call_context(head, caller, client, &observation)
+            };
             let request = sqs::Request { broker: &self.broker, context: &context, head, is_tls };
             self.until_deadline(head, &context, Box::pin(sqs::handle(&request, action, body))).await?
         };
@@ -158,6 +161,7 @@ impl Service {
             forwarding: false,
             propagated: None,
             needs: Default::default(),
+            consent: Default::default(),
         }
     }
 

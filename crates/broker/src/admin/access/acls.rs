@@ -92,12 +92,17 @@ impl Admin {
         Ok(self.spread_access(version).await)
     }
 
-    /// Returns the controller's version, without waiting until the other nodes have it.
-    pub async fn commit_acls(&self, context: &Context, changes: AclChanges) -> Result<LogIndex, Error> {
-        self.counted(check(context, &changes).map_err(Error::Refused))?;
+    pub async fn check_acls(&self, context: &Context, changes: &AclChanges) -> Result<(), Error> {
+        self.counted(check(context, changes).map_err(Error::Refused))?;
         if changes.add.iter().any(|acl| acl.principal == KAFKA_ANONYMOUS) {
             self.check_anonymous_acls().await?;
         }
+        Ok(())
+    }
+
+    /// Returns the controller's version, without waiting until the other nodes have it.
+    pub async fn commit_acls(&self, context: &Context, changes: AclChanges) -> Result<LogIndex, Error> {
+        self.check_acls(context, &changes).await?;
         if self.has_level(FeatureLevel::V0_2) && !self.has_level(FeatureLevel::V0_3) {
             // The level may have risen, and a removal depends on the stored operations.
             self.freshen().await?;

@@ -4,8 +4,11 @@ use crate::admin::{self, AccessPage, ListAccess, Rule};
 use crate::broker::Broker;
 use crate::broker::audit::{Fields, Line};
 use crate::broker::needs::cluster;
+use crate::consent::{Planned, Reach};
 use crate::context::Context;
+use crate::forward::RequestError;
 use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect, Verdict};
+use flotilla_types::effect::EffectKind;
 use flotilla_types::{NodeId, Permission, ResourcePattern};
 use std::collections::BTreeMap;
 
@@ -34,6 +37,14 @@ impl Broker {
         context: &Context,
         changes: AclChanges,
     ) -> Result<Vec<NodeId>, admin::Error> {
+        if context.consent.concerns(Reach::Named) {
+            self.admin.check_acls(context, &changes).await?;
+            self.core.freshen().await?;
+            context.review(self.lifted_denies(&changes), false).map_err(admin::Error::remote)?;
+        }
+        if context.consent.is_dry_run() {
+            return Ok(Vec::new());
+        }
         self.admin.change_acls(context, changes).await
     }
 
@@ -91,6 +102,24 @@ impl Broker {
 
     fn allowed_operations(&self, rule: &Rule) -> AclOperations {
         self.core.routes().access.acls().operations(&rule.principal, &rule.resource, Effect::Allow)
+    }
+
+    fn lifted_denies(&self, changes: &AclChanges) -> Vec<Planned> {
+        let (routes, mut lifted) = (self.core.routes(), BTreeMap::<_, Acl>::new());
+        for (acl, is_added) in changes.each().filter(|(acl, _)| acl.effect == Effect::Deny) {
+            let stored = routes.access.acls().operations(&acl.principal, &acl.resource, Effect::Deny);
+            let Acl { operations, .. } =
+                lifted.entry(acl.key()).or_insert_with(|| acl.with(stored.without(stored)));
+            *operations = match is_added {
+                true => operations.without(acl.operations),
+                false => operations.and(acl.operations.within(stored)),
+            };
+        }
+        let effect = |Acl { principal, resource, operations, .. }: Acl| {
+            let message = format!("stop denying {principal} {operations} on {resource}");
+            Planned::new(EffectKind::Protection, &principal, &message.clone(), Reach::Named, message)
+        };
+        lifted.into_values().filter(|acl| !acl.operations.is_empty()).map(effect).collect()
     }
 
     fn acl_lines(&self, changes: &AclChanges) -> Vec<Line> {

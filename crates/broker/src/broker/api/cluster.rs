@@ -8,7 +8,9 @@ use crate::admin::{
 use crate::broker::Broker;
 use crate::broker::audit::{Fields, values};
 use crate::broker::needs::{Need, cluster, manage_cluster, topic};
+use crate::consent::{Planned, Reach};
 use crate::context::Context;
+use crate::core::basis::until_current;
 use crate::core::metadata_watch::{MetadataUpdate, MetadataWatch};
 use crate::forward::RequestError;
 use crate::health::{self, HealError, Health};
@@ -19,6 +21,7 @@ use crate::membership::{
 use crate::recovery::RecoveryPlan;
 use crate::telemetry::events::{Event, kind};
 use crate::telemetry::metrics;
+use flotilla_types::effect::{Count, EffectKind};
 use flotilla_types::error::Describe;
 use flotilla_types::{NodeId, PartitionId, Permission, Resource, ShardId, TopicId, TopicName};
 use futures::StreamExt;
@@ -38,9 +41,51 @@ impl Broker {
         id: Option<TopicId>,
     ) -> Result<(), admin::Error> {
         audit.set_resources(&[topic(Permission::Delete, name)]);
-        self.back_up_before_deletion(context, name).await;
-        audit.set_old(values::current_topic(&self.routes(), name).without("default"));
-        self.admin.delete_topic(context, name, id).await
+        let attempt = || async {
+            let (reviewed, id) = self.core.counted(self.review_deletion(context, name, id).await)?;
+            if context.consent.is_dry_run() {
+                return Ok(());
+            }
+            self.back_up_before_deletion(context, name).await;
+            audit.set_old(values::current_topic(&self.routes(), name).without("default"));
+            self.admin.delete_topic(&reviewed, name, id).await
+        };
+        until_current(context, || Box::pin(attempt())).await
+    }
+
+    /// Returns the context and the ID with which to delete a topic.
+    #[crate::boxed]
+    async fn review_deletion(
+        &self,
+        context: &Context,
+        name: &TopicName,
+        id: Option<TopicId>,
+    ) -> Result<(Context, Option<TopicId>), admin::Error> {
+        if !context.consent.concerns(Reach::Foreign) {
+            return Ok((context.clone(), id));
+        }
+        self.core.freshen().await?;
+        let state = self.core.topic_state(name)?;
+        admin::controller::check_id(name, state.id, id)?;
+        let mut effects = self.queues.deletion_effects(context, &state, None, Reach::Foreign).await;
+        if context.consent.concerns(Reach::Implied) {
+            let mut readers = self.monitor.consumer_readers().await;
+            let groups: Vec<_> = readers.topics.remove(name).unwrap_or_default().into_keys().collect();
+            for group in &groups {
+                effects
+                    .extend(self.queues.offsets_effect(context, (group, &state), &[], Reach::Implied).await);
+            }
+            if readers.is_partial {
+                let message = format!(
+                    "delete any offsets in topic {name} of groups whose coordinator does not respond"
+                );
+                let unknown =
+                    Planned::new(EffectKind::Offsets, "", &state.id.to_string(), Reach::Implied, message);
+                effects.push(unknown.in_topic(name.as_str()).counting(Count::Unknown));
+            }
+        }
+        context.review(effects, false).map_err(admin::Error::remote)?;
+        Ok((context.granted(vec![state.basis()]), Some(state.id)))
     }
 
     /// As in Kafka, the caller deletes the topics that it sees and may delete, or any with `kafka:delete` on the cluster.
@@ -56,7 +101,10 @@ impl Broker {
     #[gate(needs = trims.iter().map(|trim| topic(Permission::Delete, &trim.topic)), recheck = body,
         audit, new = values::trims(&trims))]
     pub async fn trim(&self, context: &Context, trims: Vec<Trim>) -> Result<Vec<TrimFailed>, admin::Error> {
-        let count = trims.len();
+        let (count, failing) = (trims.len(), self.queues.review_trims(context, &trims).await?);
+        if context.consent.is_dry_run() {
+            return Ok(failing);
+        }
         self.back_up_before_trim(context, &trims).await;
         let failed = self.admin.trim(context, trims).await?;
         if let Some(first) = failed.first().filter(|_| failed.len() == count) {
@@ -199,6 +247,15 @@ impl Broker {
         create: CreateTopic,
         assignment: Option<&[Vec<NodeId>]>,
     ) -> Result<Topic, admin::Error> {
+        self.check_new_topic(context, &create).await?;
+        self.admin.create_topic(context, create, assignment).await
+    }
+
+    pub(super) async fn check_new_topic(
+        &self,
+        context: &Context,
+        create: &CreateTopic,
+    ) -> Result<(), admin::Error> {
         admin::dead_letters::permit_labels(
             &self.core,
             context,
@@ -206,9 +263,8 @@ impl Broker {
             &BTreeMap::new(),
             &create.labels,
         )?;
-        self.core.counted(self.check_compacted_create(&create).await)?;
-        self.core.recheck(context)?;
-        self.admin.create_topic(context, create, assignment).await
+        self.core.counted(self.check_compacted_create(create).await)?;
+        Ok(self.core.recheck(context)?)
     }
 
     /// Changes settings, labels or the number of partitions.
@@ -228,7 +284,12 @@ impl Broker {
         assignment: Option<&[Vec<NodeId>]>,
     ) -> Result<Topic, admin::Error> {
         self.core.counted(self.check_compacted_update(&update).await)?;
-        let updated = self.queues.update_topic(context, update, assignment).await?;
+        let attempt = || async {
+            let reviewed =
+                self.core.counted(self.queues.review_topic_update(context, &update, None).await)?;
+            self.queues.update_topic(&reviewed, update.clone(), assignment).await
+        };
+        let updated = until_current(context, || Box::pin(attempt())).await?;
         audit.set_new(values::topic(&updated));
         Ok(self.visible_topic(context, updated))
     }

@@ -12,6 +12,7 @@ use crate::access::Obstacle;
 use crate::broker::Broker;
 use crate::broker::audit::Fields;
 use crate::broker::needs::{group, of_commit, of_heartbeat, of_partitions, pattern_prefix, topic};
+use crate::consent::Reach;
 use crate::context::Context;
 use crate::forward::RequestError;
 use crate::groups::{
@@ -19,8 +20,10 @@ use crate::groups::{
     ListGroups, PartitionFailure, instead,
 };
 use crate::queue::QueueGroup;
+use flotilla_machine::groups::Refusal;
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, InstanceId, Permission, Reason, Resource};
+use std::collections::BTreeSet;
 
 /// The description of a group of either type.
 #[derive(Clone, Debug, PartialEq)]
@@ -75,13 +78,39 @@ impl Broker {
     /// records in flight.
     #[gate(needs = [group(Permission::Delete, &id)], audit, new = Fields::new().with("force", force))]
     pub async fn delete_group(&self, context: &Context, id: GroupId, force: bool) -> Result<(), Error> {
-        let not_found = match self.groups.delete_group(context, id.clone(), force).await {
+        let not_found = match self.delete_consumer_group(context, &id, force).await {
             Err(error) if is_not_found(&error) => error,
             result => return result,
         };
         let deleted = self.delete_queue_group(context, &id, force).await;
         deleted
             .map_err(|error| if is_not_found(&error) { not_found } else { Error::remote(error.describe()) })
+    }
+
+    #[crate::boxed]
+    async fn delete_consumer_group(&self, context: &Context, id: &GroupId, force: bool) -> Result<(), Error> {
+        if context.consent.concerns(Reach::Named) {
+            let (found, mut effects) = (self.groups.get_group(context, id.clone()).await?, Vec::new());
+            let topics: BTreeSet<_> = found.positions.iter().map(|position| &position.topic).collect();
+            for state in
+                topics.into_iter().filter_map(|name| self.core.topic_state(name).ok()).collect::<Vec<_>>()
+            {
+                if self.sees_offsets(context, id, state.name.as_str()) {
+                    effects
+                        .extend(self.queues.offsets_effect(context, (id, &state), &[], Reach::Named).await);
+                }
+            }
+            context.review(effects, false).map_err(Error::remote)?;
+            if context.consent.is_dry_run() {
+                let refusal = Refusal::NotEmpty { group: id.clone(), members: found.member_count as usize };
+                return if force || found.member_count == 0 {
+                    Ok(())
+                } else {
+                    Err(Error::Rules(Box::new(refusal)))
+                };
+            }
+        }
+        self.groups.delete_group(context, id.clone(), force).await
     }
 
     /// Whether a queue group has this name.

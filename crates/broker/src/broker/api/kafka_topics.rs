@@ -6,6 +6,7 @@ use crate::broker::audit::values;
 use crate::broker::needs::{cluster, topic};
 use crate::config::Config;
 use crate::context::Context;
+use crate::core::basis::until_current;
 use crate::core::control::find_topic;
 use crate::routes::{Routes, TopicRoute};
 use flotilla_types::topic::{Cleanup, Entry, TopicSettings};
@@ -102,15 +103,16 @@ impl Broker {
                 validate_only,
             })
         };
-        let checked_edit = async {
+        let attempt = || async {
             let routes = self.current_routes().await?;
             let planned = update(find_topic(&routes, name)?.as_ref()).map_err(admin::Error::Refused)?;
             audit.set_old(values::current_topic(&routes, name));
             audit.set_new(values::topic_update(&planned));
             self.check_compacted_update(&planned).await?;
-            self.admin.edit_topic(context, name, &update).await
+            let reviewed = self.queues.review_topic_update(context, &planned, None).await?;
+            self.admin.edit_topic(&reviewed, name, &update).await
         };
-        self.core.counted(checked_edit.await)
+        self.core.counted(until_current(context, || Box::pin(attempt())).await)
     }
 
     /// Sets or removes cluster-wide defaults of Kafka's topic configs, by label. The caller has validated the values.
@@ -123,7 +125,11 @@ impl Broker {
         labels: BTreeMap<String, Option<String>>,
         validate_only: bool,
     ) -> Result<(), admin::Error> {
-        self.core.counted(self.admin.set_topic_defaults(context, labels, validate_only).await)
+        let attempt = || async {
+            let reviewed = self.queues.review_topic_defaults(context, &labels).await?;
+            self.admin.set_topic_defaults(&reviewed, labels.clone(), validate_only).await
+        };
+        self.core.counted(until_current(context, || Box::pin(attempt())).await)
     }
 
     /// Like [`Broker::trim`], for one partition. Returns its log start. As in Kafka, it fails with an invalid argument if the
@@ -137,6 +143,7 @@ impl Broker {
                 "records of topic {name} cannot be deleted, because its cleanup.policy is compact; add delete to the policy"
             ))));
         }
+        self.queues.review_trims(context, std::slice::from_ref(trim)).await?;
         self.back_up_before_trim(context, std::slice::from_ref(trim)).await;
         self.admin.trim_partition(context, trim).await
     }

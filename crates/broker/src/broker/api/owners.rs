@@ -5,10 +5,12 @@ use super::groups::is_not_found;
 use crate::broker::Broker;
 use crate::broker::audit::values;
 use crate::broker::needs::{Need, group, manage_topic, topic};
+use crate::consent::{Planned, Reach};
 use crate::context::Context;
 use crate::forward::RequestError;
 use crate::groups::{DeleteOffsets, Error, Group, instead};
 use crate::queue::ListedQueue;
+use flotilla_machine::groups::Refusal;
 use flotilla_types::Permission;
 use flotilla_types::error::Describe;
 
@@ -23,7 +25,7 @@ impl Broker {
             topic(Permission::Describe, &delete.topic),
         ]);
         self.core.require_id_levels([delete.group.level()])?;
-        let not_found = match self.groups.delete_offsets(context, delete.clone()).await {
+        let not_found = match self.delete_consumer_offsets(context, &delete).await {
             Err(error) if is_not_found(&error) => error,
             result => return result,
         };
@@ -37,6 +39,29 @@ impl Broker {
             .detach_queue_group(context, &delete)
             .await
             .map_err(|error| Error::remote(error.describe()))
+    }
+
+    #[crate::boxed]
+    async fn delete_consumer_offsets(&self, context: &Context, delete: &DeleteOffsets) -> Result<u32, Error> {
+        if context.consent.concerns(Reach::Named) {
+            let found = self.groups.get_group(context, delete.group.clone()).await?;
+            self.core.refresh_queue_records().await;
+            let state =
+                self.core.topic_state(&delete.topic).map_err(|error| Error::remote(error.describe()))?;
+            let effect = self
+                .queues
+                .offsets_effect(context, (&delete.group, &state), &delete.partitions, Reach::Named)
+                .await;
+            let count = effect.as_ref().map_or(0, Planned::number);
+            context.review(effect.into_iter().collect(), false).map_err(Error::remote)?;
+            if context.consent.is_dry_run() {
+                let refusal =
+                    Refusal::Subscribed { group: delete.group.clone(), topic: delete.topic.clone() };
+                let is_subscribed = found.topics.contains(&delete.topic);
+                return if is_subscribed { Err(Error::Rules(Box::new(refusal))) } else { Ok(count as u32) };
+            }
+        }
+        self.groups.delete_offsets(context, delete.clone()).await
     }
 
     fn needs_to_detach<'a>(&self, context: &Context, delete: &'a DeleteOffsets) -> [Need<'a>; 2] {

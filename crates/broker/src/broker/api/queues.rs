@@ -206,7 +206,7 @@ impl Broker {
         }
     }
 
-    /// Sets a queue group's policy, and returns the updated group.
+    /// Replaces a queue group's whole policy, creates the group if it is missing, and returns the updated group.
     #[gate(needs = of_policy(&update),
         audit, old = audit.requested(self.current_group(&update.group).await),
         new = values::queue(&update.policy, &update.changes))]
@@ -215,7 +215,6 @@ impl Broker {
         context: &Context,
         update: UpdateQueue,
     ) -> Result<QueueGroup, Error> {
-        self.queues.prepare_letter_queue(&update).await?;
         self.queues.update_queue_group(context, update).await
     }
 

@@ -6,7 +6,10 @@ use crate::admin::{self, AccessPage, ListAccess};
 use crate::broker::Broker;
 use crate::broker::audit::Fields;
 use crate::broker::needs::cluster;
+use crate::consent::{Planned, Reach};
 use crate::context::Context;
+use crate::forward::RequestError;
+use flotilla_types::effect::EffectKind;
 use flotilla_types::quota::{QuotaChange, QuotaEntity, QuotaEntry, QuotaLimits};
 use flotilla_types::{Permission, Principal, Quota};
 use std::sync::atomic::Ordering;
@@ -64,6 +67,11 @@ impl Broker {
         change: QuotaChange,
         validate_only: bool,
     ) -> Result<(), admin::Error> {
+        if context.consent.concerns(Reach::Named) {
+            self.core.freshen().await?;
+            let effects = lifted_limits(&change, self.stored_quota(&change.entity));
+            context.review(effects, validate_only).map_err(admin::Error::remote)?;
+        }
         self.admin.change_quota(change, validate_only).await
     }
 
@@ -95,6 +103,16 @@ impl Broker {
     fn stored_quota(&self, entity: &QuotaEntity) -> QuotaLimits {
         self.core.routes().access.quotas().get(&entity.principal, &entity.client_id)
     }
+}
+
+fn lifted_limits(change: &QuotaChange, old: QuotaLimits) -> Vec<Planned> {
+    let (entity, new) = (change.entity.to_string(), change.apply(old));
+    let is_limited = |used: &Used, limits| used.limit(limits).is_some_and(|rate| rate > 0);
+    let effect = |used: Used| {
+        let message = format!("remove the {} limit of quota {entity}", used.name());
+        Planned::new(EffectKind::Protection, &entity, used.name(), Reach::Named, message)
+    };
+    Used::ALL.into_iter().filter(|used| is_limited(used, old) && !is_limited(used, new)).map(effect).collect()
 }
 
 fn about(QuotaChange { entity, limits, kept }: &QuotaChange) -> String {

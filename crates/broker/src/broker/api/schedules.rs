@@ -4,14 +4,16 @@ use crate::admin::Error;
 use crate::broker::Broker;
 use crate::broker::audit::{Audit, values};
 use crate::broker::needs::{Need, manage_topic, topic};
+use crate::consent::{Planned, Reach};
 use crate::context::Context;
+use crate::forward::RequestError;
 use crate::produce::Sent;
-use crate::schedules::{ScheduleChange, ScheduleInfo, SchedulePage, ScheduleSpec, not_found};
+use crate::schedules::{ScheduleChange, ScheduleField, ScheduleInfo, SchedulePage, ScheduleSpec, not_found};
 use flotilla_machine::controller::Refusal;
 use flotilla_types::{Permission, Resource};
 
 /// How often a replacement is repeated after a concurrent change of the same schedule.
-const CONFLICTS_MAX: usize = 8;
+const CONFLICTS_MAX: usize = 64;
 
 #[crate::operations]
 impl Broker {
@@ -29,17 +31,30 @@ impl Broker {
     }
 
     /// Like [`Self::create_schedule`], but replaces a schedule of the same name if the caller may change that one.
-    #[gate(needs = [topic(Permission::Write, &spec.topic)], each = "those to change the replaced schedule",
-        audit, about = spec.name.escape_debug(), dry_run = validate_only, new = values::schedule(spec),
-        after = values::schedule(&response.spec))]
+    #[exempt("it calls `put_schedule`")]
     pub async fn replace_schedule(
         &self,
         context: &Context,
         spec: &ScheduleSpec,
         validate_only: bool,
     ) -> Result<ScheduleInfo, Error> {
+        self.put_schedule(context, spec, &[], validate_only).await
+    }
+
+    /// Like [`Self::replace_schedule`], but the `kept` fields keep their stored values.
+    #[gate(needs = [topic(Permission::Write, &spec.topic)], each = "those to change the replaced schedule",
+        audit = "replace_schedule", about = spec.name.escape_debug(), dry_run = validate_only, new = values::schedule(spec),
+        after = values::schedule(&response.spec))]
+    pub async fn put_schedule(
+        &self,
+        context: &Context,
+        spec: &ScheduleSpec,
+        kept: &[ScheduleField],
+        validate_only: bool,
+    ) -> Result<ScheduleInfo, Error> {
         let mut current = self.scheduler.find_replaced(&spec.name).await?;
         for _ in 0..CONFLICTS_MAX {
+            let mut merged = spec.clone();
             if let Some((old, schedule)) = &current {
                 // A denial would reveal the topic.
                 if !self.core.may(context, Permission::Describe, &Resource::topic(old.topic.as_str())) {
@@ -48,10 +63,22 @@ impl Broker {
                 audit.set_old(values::schedule(old));
                 self.core
                     .permit(context, self.needs_to_change(context, old, &schedule.definition.creator))?;
+                merged.keep(kept, old, schedule.options.unwrap_or_default().follows_key);
+                let keeps_record = [ScheduleField::Key, ScheduleField::Value, ScheduleField::Headers]
+                    .iter()
+                    .any(|field| kept.contains(field));
+                let has_record = old.key.is_some() || old.value.is_some() || !old.headers.is_empty();
+                // The caller becomes the creator, and then sees the record.
+                let reveals = keeps_record
+                    && has_record
+                    && schedule.definition.creator != context.principal.to_string();
+                let read = reveals.then(|| topic(Permission::Read, &old.topic));
+                self.core
+                    .permit(context, read.into_iter().chain([topic(Permission::Write, &merged.topic)]))?;
             }
             let old = current.map(|(_, schedule)| schedule);
             let authorized = old.as_ref().map(|schedule| schedule.request);
-            let error = match self.scheduler.declare(context, spec, old, validate_only).await {
+            let error = match self.scheduler.declare(context, &merged, old, validate_only).await {
                 Ok(declared) => return Ok(declared),
                 Err(error) => error,
             };
@@ -91,8 +118,13 @@ impl Broker {
         self.core.permit(context, self.needs_to_change(context, &found.spec, &found.creator))?;
         if change == ScheduleChange::Delete {
             audit.set_old(values::schedule(&found.spec));
+            let effect =
+                Planned::of_schedule(name, found.created, Reach::Named).in_topic(found.spec.topic.as_str());
+            context.review(vec![effect], false).map_err(Error::remote)?;
         }
-        self.scheduler.change(context, &found, change).await?;
+        if !context.consent.is_dry_run() {
+            self.scheduler.change(context, &found, change).await?;
+        }
         audit.succeed();
         let changed =
             if change == ScheduleChange::Delete { found } else { self.scheduler.find(name).await? };

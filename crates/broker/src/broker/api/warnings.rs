@@ -1,7 +1,7 @@
 //! Warnings about topics, for every front end. They never fail a request, and a check that cannot complete is itself a
 //! warning.
 
-use crate::admin::{self, Topic, Trim, UpdateTopic};
+use crate::admin::{self, Topic, UpdateTopic};
 use crate::broker::Broker;
 use crate::broker::needs::topic;
 use crate::context::Context;
@@ -121,21 +121,6 @@ impl Broker {
             found.extend(bounded("a queue group that applies delivery and expiry times", check).await);
         }
         Ok(found)
-    }
-
-    /// The warnings about a trim. Call it before the trim.
-    #[exempt("it completes the response of another operation")]
-    pub async fn trim_warnings(&self, context: &Context, trims: &[Trim]) -> Vec<String> {
-        let check = async {
-            let mut found = Vec::new();
-            for name in trims.iter().map(|trim| &trim.topic).collect::<BTreeSet<_>>() {
-                if self.core.may(context, Permission::Delete, &Resource::topic(name.as_str())) {
-                    found.extend(self.unsettled_warnings(context, name).await?);
-                }
-            }
-            Ok(found)
-        };
-        bounded("unsettled records", check).await
     }
 
     /// Names the racks that have a majority of a partition, if the cluster has others.

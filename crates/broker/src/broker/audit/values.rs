@@ -5,7 +5,7 @@ use crate::admin::{CreateTopic, Topic, Trim, UpdateTopic, described};
 use crate::archive::restore::RestoreTopic;
 use crate::groups::{OffsetCommit, SeekTo};
 use crate::membership::{BalancerStatus, Features};
-use crate::queue::{Due, LetterSelection, Policy, Setting};
+use crate::queue::{Due, LetterSelection, Policy, PolicyField, QueueChange, Setting};
 use crate::routes::{PartitionRoute, Routes};
 use crate::schedules::ScheduleSpec;
 use flotilla_types::format::rfc3339;
@@ -142,6 +142,19 @@ pub(crate) fn queue(policy: &Policy, settings: &[Setting]) -> Fields {
         .with("backoff_jitter", backoff.jitter)
         .with("dead_letter_topic", or(dead_letter_topic.as_ref(), "default"))
         .with("copy_value", copy_value)
+}
+
+/// Only the fields that the change sets.
+pub(crate) fn queue_change(change: &QueueChange) -> Fields {
+    let name = |field: &PolicyField| match field {
+        PolicyField::LeaseDuration => "lease".to_owned(),
+        PolicyField::Order => "order_by_key".to_owned(),
+        PolicyField::DeadLetterCopyValue => "copy_value".to_owned(),
+        field => field.name().replace('.', "_"),
+    };
+    let named: Fields = change.fields.iter().map(|field| (name(field), "")).collect();
+    let attributes = change.sqs_attributes.iter().map(|(name, value)| (name, value)).collect();
+    queue_settings(&change.settings).and(queue(&change.policy, &[]).named_in(&named)).and(attributes)
 }
 
 pub(crate) fn queue_settings(settings: &[Setting]) -> Fields {

@@ -165,6 +165,7 @@ impl Samples {
             id: of(7),
             fields: of(["labels"]),
             validate_only: true,
+            bases: Vec::new(),
         };
         let conditional =
             admin::edit::UpdateTopicIf { update: update.clone(), labels: of(json!({"team": "a"})) };
@@ -172,7 +173,10 @@ impl Samples {
         self.add("UpdateTopicOn", assigned, &changed);
         self.add("UpdateTopic", update, &changed);
         self.add("UpdateTopicIf", conditional, &changed);
-        self.add("DeleteTopic", controller::DeleteTopic { name: of("orders"), id: of(7) }, &done);
+        let delete = controller::DeleteTopic { name: of("orders"), id: of(7), bases: Vec::new() };
+        self.add("DeleteTopic", delete.clone(), &done);
+        let basis = json!({"topic": 7, "settings": {"retention": "1h"}, "labels": {}, "groups": {"workers": 40}, "schedules": [9]});
+        self.add("DeleteTopic.Reviewed", controller::DeleteTopic { bases: of([basis]), ..delete }, &done);
         let trim = controller::TrimPartition { shard: of(1024), before: of(9) };
         self.add("Trim", trim, json!({"log_start": 8}));
         let register = membership::reconcile::RegisterNode {
@@ -384,6 +388,7 @@ impl Samples {
             holder: None,
             worker: String::new(),
             min_priority: 0,
+            must_exist: false,
         };
         self.add("Queue.Take", take.clone(), [delivery()]);
         let mut ranked = delivery();
@@ -456,6 +461,20 @@ impl Samples {
         };
         self.add("Queue.Stage", stage, [()]);
         self.add("Queue.Settle", settle, [None, Some(failure())]);
+        let limits = json!({"retention": secs(60), "longest": null, "bytes": 1024});
+        let cuts = [
+            json!({"Before": 9}),
+            json!({"Retention": {"old": limits, "new": limits, "released": "workers"}}),
+            json!({"Skip": {"group": "workers", "before": null}}),
+            json!({"Filter": {"group": "workers", "filter": "true"}}),
+        ];
+        let losses =
+            json!([{"shard": 1024, "end": 12, "records": {"Exact": 9}, "jobs": [["workers", {"UpTo": 3}]]}]);
+        self.add(
+            "Queue.Survey",
+            queue::effects::survey::Survey { cuts: of(cuts.map(|cut| (1024, cut))) },
+            losses,
+        );
         self.add("Queue.Stats", stats::GetStats { group: group(), shards: vec![shard] }, [summary()]);
         let listed = json!([{"group": "g", "topics": ["orders"], "is_used": true, "lag": 3}]);
         self.add(
@@ -710,7 +729,11 @@ impl Samples {
 
     fn kafka_admin(&mut self) {
         let labels = of(json!({"kafka.retention.ms": "1000", "kafka.segment.ms": null}));
-        self.add("SetTopicDefaults", admin::defaults::SetTopicDefaults { labels }, json!({"version": 41}));
+        self.add(
+            "SetTopicDefaults",
+            admin::defaults::SetTopicDefaults { labels, bases: Vec::new() },
+            json!({"version": 41}),
+        );
         let credential = json!({"salt": [1], "iterations": 4096, "stored_key": [2], "server_key": [3]});
         for (name, change) in [
             (

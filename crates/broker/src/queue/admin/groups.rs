@@ -2,16 +2,21 @@
 
 use super::stats::PartitionStats;
 use super::warnings::{Warning, of_divergence, warnings};
+use crate::admin::CreateTopic;
 use crate::context::Context;
+use crate::forward::RequestError;
 use crate::groups::DeleteOffsets;
 use crate::queue::QueueManager;
-use crate::queue::manager::registry::{Edit, Edited};
+use crate::queue::manager::edit::Edit;
+use crate::queue::manager::registry::Edited;
 use crate::queue::types::error::Error;
+use crate::queue::types::fields::PolicyField;
 use crate::queue::types::names::check_group;
 use flotilla_filter::Filter;
 use flotilla_machine::queue::{Definition, Policy, Refusal, Setting, Settings};
+use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A queue group as people see it.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,7 +42,7 @@ impl QueueGroup {
 fn check_unused(group: &GroupId, partitions: &[PartitionStats]) -> Result<(), Error> {
     let summaries = || partitions.iter().filter_map(|partition| partition.summary.as_ref().ok());
     let records: u64 = summaries().map(|summary| summary.depth.acquired).sum();
-    // A worker has a stream to each partition. Even one without records would create the group again.
+    // Each partition counts the same workers. Even one without records would create the group again.
     let workers = summaries().map(|summary| summary.workers).max().unwrap_or(0);
     if records > 0 || workers > 0 {
         Err(Error::InUse { group: group.clone(), workers, records })
@@ -46,7 +51,7 @@ fn check_unused(group: &GroupId, partitions: &[PartitionStats]) -> Result<(), Er
     }
 }
 
-/// A change of a queue group.
+/// A change that replaces the whole policy of a queue group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UpdateQueue {
     /// Which group. It is made in the topics named where it is not there.
@@ -57,6 +62,62 @@ pub struct UpdateQueue {
     pub policy: Policy,
     /// The settings to change. The others keep their values.
     pub changes: Vec<Setting>,
+}
+
+/// The fields of a queue group to change. All others keep their values.
+#[derive(Clone, Debug, PartialEq)]
+pub struct QueueChange {
+    pub group: GroupId,
+    /// The topics to add.
+    pub topics: Vec<TopicName>,
+    /// The values of `fields`.
+    pub policy: Policy,
+    pub fields: Vec<PolicyField>,
+    pub settings: Vec<Setting>,
+    /// The parts of the setting `sqs` to change.
+    pub sqs_attributes: Vec<(String, String)>,
+    /// The retention of the topic that has the queue's name.
+    pub retention: Option<Retention>,
+}
+
+impl QueueChange {
+    /// Changes nothing.
+    pub fn new(group: GroupId) -> Self {
+        let (topics, policy, fields, settings, sqs_attributes, retention) = Default::default();
+        Self { group, topics, policy, fields, settings, sqs_attributes, retention }
+    }
+
+    fn edit(&self, creates: bool) -> Edit {
+        let Self { topics, policy, fields, settings, sqs_attributes, .. } = self.clone();
+        Edit {
+            initial: creates.then(Definition::default),
+            must_be_undeclared: creates,
+            topics,
+            policy: Some(policy),
+            fields: Some(fields),
+            changes: settings,
+            sqs_attributes,
+            ..Edit::default()
+        }
+    }
+}
+
+/// A new queue, and the counts and settings of its topic if that is created too.
+#[derive(Clone, Debug)]
+pub struct CreateQueue {
+    pub queue: QueueChange,
+    /// 0 selects the default, as for the next field.
+    pub partition_count: u32,
+    pub replication_factor: u32,
+    pub config: TopicSettings,
+    pub labels: BTreeMap<String, String>,
+}
+
+impl CreateQueue {
+    pub fn new(queue: QueueChange) -> Self {
+        let (partition_count, replication_factor, config, labels) = Default::default();
+        Self { queue, partition_count, replication_factor, config, labels }
+    }
 }
 
 impl QueueManager {
@@ -108,6 +169,27 @@ impl QueueManager {
         found.ok_or_else(|| Refusal::UnknownGroup(group).into())
     }
 
+    /// With `creates`, the group must not have been declared.
+    pub async fn change_queue(
+        &self,
+        context: &Context,
+        change: &QueueChange,
+        creates: bool,
+    ) -> Result<QueueGroup, Error> {
+        self.change_existing(context, &change.group, &change.edit(creates)).await
+    }
+
+    /// Checks the creation of a queue whose topic does not exist yet, and returns the group that it would have.
+    pub async fn check_new_queue(
+        &self,
+        context: &Context,
+        queue: &QueueChange,
+        topic: &CreateTopic,
+    ) -> Result<QueueGroup, Error> {
+        let edit = Edit { planned_topic: Some(topic.clone()), ..queue.edit(true) };
+        self.change_existing(context, &queue.group, &edit).await
+    }
+
     /// Returns `None` if there is no such queue group.
     pub async fn set_queue_filter(
         &self,
@@ -125,8 +207,16 @@ impl QueueManager {
         group: &GroupId,
         changes: Vec<Setting>,
     ) -> Result<QueueGroup, Error> {
-        if let Some(updated) = self.change_group(context, group, &Edit { changes, ..Edit::default() }).await?
-        {
+        self.change_existing(context, group, &Edit { changes, ..Edit::default() }).await
+    }
+
+    async fn change_existing(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        edit: &Edit,
+    ) -> Result<QueueGroup, Error> {
+        if let Some(updated) = self.change_group(context, group, edit).await? {
             return Ok(updated);
         }
         self.check_name(group).await?;
@@ -155,6 +245,21 @@ impl QueueManager {
         let Some(Edited { record, .. }) = self.edit_group(context, group, edit).await? else {
             return Ok(None);
         };
+        if edit.is_dry_run(context) {
+            let mut topics = self.topics_of(&record);
+            topics.extend(edit.planned_topic.iter().map(|topic| topic.name.clone()));
+            let Definition { policy, settings, .. } = record.definition;
+            let mut warnings = warnings(&self.core, None, group, &policy, &settings, &topics);
+            warnings
+                .retain(|of| self.may(context, Permission::Describe, &Resource::topic(of.topic.as_str())));
+            return Ok(Some(QueueGroup {
+                group: group.clone(),
+                policy,
+                settings,
+                partitions: Vec::new(),
+                warnings,
+            }));
+        }
         self.sync_topics(group, record.topics.into_keys().collect()).await?;
         tracing::info!(%group, changes = ?edit.changes, paused_until = edit.paused_until, client = %context.client, "group updated");
         self.get_queue_group(context, group).await
@@ -179,7 +284,12 @@ impl QueueManager {
         if stats.is_empty() && self.queue_record(group).detaching.is_empty() {
             return Err(Refusal::UnknownGroup(group.clone()).into());
         }
-        self.detach(group, stats.into_iter().map(|partition| partition.topic).collect()).await?;
+        let topics = stats.into_iter().map(|partition| partition.topic).collect();
+        context.review(self.detach_effects(context, group, &topics).await, false).map_err(Error::remote)?;
+        if context.consent.is_dry_run() {
+            return Ok(());
+        }
+        self.detach(group, topics).await?;
         tracing::info!(%group, client = %context.client, "queue group deleted");
         Ok(())
     }
@@ -194,7 +304,14 @@ impl QueueManager {
             |stats: &&PartitionStats| !stats.summary.as_ref().is_ok_and(|summary| !summary.is_there);
         let count = stats.iter().filter(is_affected).count();
         if count > 0 || self.topics_of(&self.queue_record(group)).contains(topic) {
-            self.detach(group, BTreeSet::from([topic.clone()])).await?;
+            let topics = BTreeSet::from([topic.clone()]);
+            context
+                .review(self.detach_effects(context, group, &topics).await, false)
+                .map_err(Error::remote)?;
+            if context.consent.is_dry_run() {
+                return Ok(count as u32);
+            }
+            self.detach(group, topics).await?;
             tracing::info!(%group, %topic, client = %context.client, "queue group detached from a topic");
         }
         Ok(count as u32)

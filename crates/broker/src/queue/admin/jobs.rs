@@ -1,6 +1,7 @@
 //! Gets, lists, cancels and reschedules the jobs of a queue group, through any node.
 
 mod change;
+mod excluded;
 mod list;
 mod parked;
 mod selection;
@@ -14,9 +15,11 @@ pub use state::{Job, JobState};
 
 use crate::context::Context;
 use crate::forward::RequestError;
+use crate::queue::types::run::Run;
 use crate::queue::{Error, QueueManager};
-use flotilla_types::{FeatureLevel, GroupId, Offset, PartitionId, TimestampMs, TopicName, duration};
-use selection::{Match, Remaining, format_token};
+use flotilla_types::error::Describe;
+use flotilla_types::{FeatureLevel, GroupId, Offset, PartitionId, Reason, TimestampMs, TopicName, duration};
+use selection::{Match, Part, Remaining, format_token};
 use std::time::Duration;
 
 const PAGE_DEFAULT: u32 = 100;
@@ -206,22 +209,13 @@ impl QueueManager {
         let covers_leased = self.has_level(FeatureLevel::V0_3);
         let parts = self.split_selection(group, topic, Some(target), page_token).await?;
         self.recheck(context)?;
-        let mut results = Vec::with_capacity(parts.len());
-        for chunk in parts.chunks(target.concurrency()) {
-            let requests = chunk.iter().map(|part| ChangeJobs {
-                group: group.clone(),
-                shard: part.shard,
-                target: target.in_partition(part.partition),
-                range: part.range,
-                validate_only: *validate_only,
-                due,
-                revoke_leases: *revoke_leases,
-            });
-            let requests = requests.collect();
-            results.extend(self.call_each(requests).await);
+        // No partition changes if another one refuses the time, because one of its jobs expires first.
+        if !validate_only && parts.len() > 1 && due.is_some_and(|due| due > self.clock.wall()) {
+            self.change_parts(&JobSelection { validate_only: true, ..jobs.clone() }, &parts, due).await?;
         }
+        let results = self.change_parts(jobs, &parts, due).await?;
         let (mut counts, mut next) = (Cancelled::default(), Remaining::new());
-        for (part, result) in parts.iter().zip(unless_all_failed(results)?) {
+        for (part, result) in parts.iter().zip(results) {
             match result {
                 Some((found, rest)) => {
                     counts.add(found);
@@ -231,6 +225,34 @@ impl QueueManager {
             }
         }
         Ok(CancelPage { counts, covers_leased, next_page_token: format_token(&next) })
+    }
+
+    /// `None` stands for a partition that has failed.
+    async fn change_parts(
+        &self,
+        jobs: &JobSelection,
+        parts: &[Part],
+        due: Option<TimestampMs>,
+    ) -> Result<Vec<Option<(Cancelled, Option<Run>)>>, Error> {
+        let mut results = Vec::with_capacity(parts.len());
+        for chunk in parts.chunks(jobs.target.concurrency()) {
+            let requests = chunk.iter().map(|part| ChangeJobs {
+                group: jobs.group.clone(),
+                shard: part.shard,
+                target: jobs.target.in_partition(part.partition),
+                range: part.range,
+                validate_only: jobs.validate_only,
+                due,
+                revoke_leases: jobs.revoke_leases,
+            });
+            let requests = requests.collect();
+            results.extend(self.call_each(requests).await);
+        }
+        let mut errors = results.iter().filter_map(|result| result.as_ref().err());
+        match errors.find(|error| error.describe().reason == Reason::InvalidArgument) {
+            Some(refusal) if jobs.validate_only => Err(refusal.clone()),
+            _ => unless_all_failed(results),
+        }
     }
 }
 

@@ -43,6 +43,8 @@ impl QueueManager {
         let Some(partitions) = self.seek_partitions(context, seek).await? else { return Ok(None) };
         self.require_level(FeatureLevel::QUEUE_CONTROL).map_err(Error::remote)?;
         let (mut seeked, shards) = self.groups.plan_queue_seek(seek, &positions(partitions)).await?;
+        let effects = self.seek_effects(context, &seek.group, &seeked.moves).await;
+        context.review(effects, seek.validate_only).map_err(Error::remote)?;
         if seek.validate_only {
             return Ok(Some(seeked));
         }

@@ -51,7 +51,7 @@ pub struct QueueSummary {
     pub end: Offset,
     /// Records that became dead letters.
     pub dead_letters: u64,
-    /// Workers that have a stream there. 0 from nodes that do not tell.
+    /// Workers that have a stream there, or have pulled recently.
     #[serde(default)]
     pub workers: u64,
     /// Records that it keeps past the topic's retention time.
@@ -229,7 +229,7 @@ impl QueueManager {
                 None => self.depth_of_log(shard).await,
             };
             let served = self.local.find(&(*id, group.clone()));
-            let workers = served.as_ref().map_or(0, |queue| queue.table.lock().workers() as u64);
+            let workers = served.as_ref().map_or(0, |queue| queue.workers());
             let now = self.clock.wall();
             let (is_throttled, limiter_error) =
                 served.as_ref().map(|queue| queue.throttling()).unwrap_or_default();

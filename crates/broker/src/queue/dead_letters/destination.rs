@@ -1,14 +1,14 @@
 //! Creates dead-letter topics, and gives them the rules that they [inherit] from their sources.
 
-use super::inherit::{Facts, Labeling, Rules, Withheld, inherit};
+use super::inherit::{Facts, Labeling, Rules, Withheld, inherit, withheld};
 use crate::admin::{CreateTopic, UpdateTopic};
 use crate::context::Context;
 use crate::forward::RequestError;
-use crate::queue::admin::groups::UpdateQueue;
 use crate::queue::manager::QueueManager;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::topic_of;
 use crate::routes::{RouteError, TopicRoute};
+use flotilla_machine::controller::GroupRecord;
 use flotilla_machine::queue::Policy;
 use flotilla_types::error::Describe;
 use flotilla_types::topic::{Retention, TopicSettings};
@@ -47,28 +47,38 @@ impl QueueManager {
         Ok(())
     }
 
-    /// Gives a new dead-letter topic the rules of its sources at once, if it is a queue that owns its dead letters, and fails
-    /// if it could not store copies. Its workers would receive empty jobs, and remove the only reference to each record.
-    #[crate::boxed]
-    pub(crate) async fn prepare_letter_queue(&self, update: &UpdateQueue) -> Result<(), Error> {
-        let UpdateQueue { group, topics, policy, .. } = update;
-        let is_new = self.queue_record(group).definition.policy.dead_letter_topic != policy.dead_letter_topic;
-        if !is_new || !policy.dead_letter_topic.as_ref().is_some_and(|name| self.owns_dead_letters(name)) {
-            return Ok(());
-        }
-        self.freshen().await?;
-        for topic in topics.iter().filter(|topic| Some(*topic) != policy.dead_letter_topic.as_ref()) {
-            if let (_, Some(why)) = self.destination(topic, group, policy).await? {
+    /// Returns the sources whose rules a new dead-letter topic gets at once, because it is a queue that owns its dead letters.
+    /// Fails if it could not store copies: its workers would receive empty jobs, and remove the only reference to each record.
+    pub(in crate::queue) fn check_letter_queue(
+        &self,
+        group: &GroupId,
+        (old, new): (&GroupRecord, &GroupRecord),
+        planned: Option<&CreateTopic>,
+    ) -> Result<Vec<TopicName>, Error> {
+        let name = new.definition.policy.dead_letter_topic.as_ref();
+        let name = name.filter(|name| old.definition.policy.dead_letter_topic.as_ref() != Some(name));
+        let Some(name) = name.filter(|name| self.owns_dead_letters(name)) else { return Ok(Vec::new()) };
+        let (routes, mut sources) = (self.routes(), self.topics_of(new));
+        sources.remove(name);
+        let planned = planned.map(|CreateTopic { name, config, labels, .. }| Facts {
+            name: name.clone(),
+            resolved: config.resolved(),
+            labels: labels.clone(),
+            partitions: 1,
+            replicas: 1,
+        });
+        for source in sources.iter().filter_map(|source| Facts::of(&routes, source)).chain(planned) {
+            if let Some(why) = withheld(&routes, (&source, group), name, Facts::of(&routes, name)) {
                 let message = format!("dead letters of group {group} would have no copy, because {why}");
                 return Err(Error::remote(Failure::new(Reason::InvalidArgument, message)));
             }
         }
-        Ok(())
+        Ok(sources.into_iter().collect())
     }
 
     /// The partition that stores the group's dead letters, and why it may not store copies. Creates the topic if it does not
     /// exist, and gives it the rules of the source.
-    pub(super) async fn destination(
+    pub(in crate::queue) async fn destination(
         &self,
         topic: &TopicName,
         group: &GroupId,

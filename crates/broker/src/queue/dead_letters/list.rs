@@ -18,7 +18,7 @@ use crate::routes::{RouteError, TopicRoute};
 use flotilla_machine::queue::{Cause, Policy, Queue};
 use flotilla_raft::Shard;
 use flotilla_types::{
-    GroupId, Offset, PartitionId, Permission, Resource, ShardId, TimestampMs, TopicName, limits,
+    GroupId, Offset, PartitionId, Permission, Resource, ShardId, TimestampMs, TopicName, dead_letter, limits,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -174,14 +174,20 @@ impl QueueManager {
         Ok(page)
     }
 
-    /// Whether a dead-letter topic has letters of other groups, whose policy has named it earlier.
-    pub(crate) async fn has_foreign_letters(&self, topic: &TopicRoute, own: &GroupId) -> Result<bool, Error> {
-        let Some(placed) = topic.partitions.first() else { return Ok(false) };
+    /// Whether a topic has an unhandled dead letter of this kind.
+    #[crate::boxed]
+    pub(crate) async fn has_letters<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        is_wanted: &'a (dyn Fn(&DeadLetter) -> bool + Sync),
+    ) -> Result<bool, Error> {
+        let shard = self.routes().topics.get(topic).and_then(|topic| Some(topic.partitions.first()?.shard));
+        let Some(shard) = shard else { return Ok(false) };
         let mut next = Some(Offset(0));
         while let Some(from) = next {
             let list = ListLetters { from, page_size: PAGE_MAX, ..ListLetters::default() };
-            let page = self.call(GetLetters { shard: placed.shard, list }).await?;
-            if page.letters.iter().any(|letter| letter.group != *own) {
+            let page = self.call(GetLetters { shard, list }).await?;
+            if page.letters.iter().any(is_wanted) {
                 return Ok(true);
             }
             next = page.next;
@@ -203,8 +209,24 @@ impl QueueManager {
             // The topic was deleted, but its dead letters may still exist.
             None => Policy::default(),
         };
-        let name = topic_of(&policy, topic, group);
-        let routes = self.routes();
+        let (mut name, routes) = (topic_of(&policy, topic, group), self.routes());
+        // The policy that named the topic may have been deleted with its group.
+        if policy.dead_letter_topic.is_none() && !routes.topics.contains_key(&name) {
+            let is_candidate = |route: &&Arc<TopicRoute>| {
+                dead_letter::sources(&route.labels).any(|of| of == topic.as_str())
+                    && !is_default_name(&route.name, topic)
+                    && !self.owns_dead_letters(&route.name)
+            };
+            for route in routes.topics.values().filter(is_candidate).collect::<Vec<_>>() {
+                if self
+                    .has_letters(&route.name, &|letter| letter.group == *group && letter.topic == *topic)
+                    .await?
+                {
+                    name = route.name.clone();
+                    break;
+                }
+            }
+        }
         let found = routes.topics.get(&name).and_then(|topic| topic.partitions.get(PARTITION.get() as usize));
         match found {
             Some(placed) => Ok(Some(placed.shard)),
@@ -313,6 +335,14 @@ impl QueueManager {
         }
         Ok(page)
     }
+}
+
+/// Whether a name is `SOURCE.GROUP.dlq` for some group.
+fn is_default_name(name: &TopicName, source: &TopicName) -> bool {
+    name.as_str()
+        .strip_prefix(source.as_str())
+        .and_then(|rest| rest.strip_prefix('.')?.strip_suffix(".dlq"))
+        .is_some()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::queue::QueueManager;
+use crate::queue::manager::recent_pulls::REMEMBERED_FOR;
 use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::leases::checked_lease;
 use crate::queue::partition::read_queue;
@@ -25,7 +26,7 @@ use crate::queue::types::request::{
 use crate::queue::types::worker::Worker;
 use crate::telemetry::metrics;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, FeatureLevel, GroupId, NodeId, Reason, ShardId, limits};
+use flotilla_types::{Failure, FeatureLevel, GroupId, NodeId, Reason, ShardId, duration, limits};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -67,6 +68,9 @@ declare_request! {
         min_priority: u8,
         #[serde(default, skip_serializing_if = "is_default")]
         spread: Spread,
+        /// Whether a missing group was deleted, so that it must not be created.
+        #[serde(default, skip_serializing_if = "is_default")]
+        must_exist: bool,
     }
     wire: Wire::queue("Take", "Taken"),
     handle: |request, queues: &QueueManager| -> Vec<Delivery> { queues.take_here(request).await }
@@ -119,11 +123,24 @@ impl QueueManager {
             self.recheck(context)?;
             let leaders = self.leaders_of(&BTreeSet::from([&pull.topic]))?;
             let only = woken_by.take().filter(|node| leaders.contains_key(node));
-            let taken = self.take_from(context, (&leaders, only), pull, records).await;
+            let key = (self.topic_route(&pull.topic)?.id, pull.group.clone());
+            let must_exist = self.local.recent_pulls.renew(&key, self.clock.monotonic());
+            let taken = self.take_from(context, (&leaders, only), pull, (records, must_exist)).await;
+            if taken.is_ok() && !must_exist {
+                self.local.recent_pulls.insert(key, self.clock.monotonic());
+            }
             let left = wait.saturating_sub(self.clock.monotonic().since(begun));
             match taken {
                 Ok(deliveries) if !deliveries.is_empty() || left.is_zero() || self.is_draining() => {
                     return Ok(deliveries);
+                }
+                Err(error) if must_exist && error.describe().reason == Reason::NotFound => {
+                    let message = format!(
+                        "queue group {} was deleted; create it again, or pull after {} without pulls for the default policy",
+                        pull.group,
+                        duration::format(REMEMBERED_FOR)
+                    );
+                    return Err(Error::remote(Failure { message, ..error.describe() }));
                 }
                 // Another leader may have records.
                 Err(_) if only.is_some() && leaders.len() > 1 => {}
@@ -151,7 +168,7 @@ impl QueueManager {
         context: &Context,
         (leaders, only): (&Leaders, Option<NodeId>),
         pull: &Pull,
-        records: usize,
+        (records, must_exist): (usize, bool),
     ) -> Result<Vec<Delivery>, Error> {
         let (mut priorities, mut spread) = (Priorities::default(), Spread::default());
         let settings = self.queue_record(&pull.group).definition.settings;
@@ -189,6 +206,7 @@ impl QueueManager {
                 bytes: record_budget(records),
                 lease: pull.lease,
                 side: pull.side,
+                must_exist,
             };
             let mut unanswered = Unanswered { manager: self, request: Some(take.clone()) };
             let deadline = self.clock.monotonic().plus(self.peers.timeout);
@@ -297,7 +315,8 @@ impl QueueManager {
                 options: StreamOptions { side, ..StreamOptions::default() },
             };
             let offered = async {
-                let queue = self.queue_partition(shard, group, true).await?;
+                let queue = self.pulled_partition(shard, group, take.must_exist).await?;
+                queue.pullers.lock().record(&take.worker, self.clock.monotonic());
                 if queue.is_idle(CHECK_INTERVAL) {
                     return Ok((Offer::new(&queue, &[], (0, 0)), queue));
                 }

@@ -53,7 +53,12 @@ impl QueueManager {
 
 impl LogReader {
     /// Searches a range with at most `reads` reads of the index. Needs none if no aborted transaction overlaps it.
-    pub(super) async fn find_aborted(&self, shard: &Shard, (from, to): Run, reads: usize) -> Aborted {
+    pub(in crate::queue) async fn find_aborted(
+        &self,
+        shard: &Shard,
+        (from, to): Run,
+        reads: usize,
+    ) -> Aborted {
         let mut found = Aborted { runs: Vec::new(), searched_to: to };
         if from >= to {
             return found;

@@ -1,6 +1,6 @@
 //! Creates a queue group in a partition, and starts and stops serving it on the partition's leader.
 
-use super::registry::Edit;
+use super::edit::Edit;
 use super::{Key, QueueManager};
 use crate::context::Context;
 use crate::queue::partition::{Environment, QueuePartition, read_queue};
@@ -24,6 +24,21 @@ impl QueueManager {
         let queue = self.serve(shard, group, create).await?;
         queue.start_grace();
         Ok(queue)
+    }
+
+    /// Like `queue_partition`, for a pull. With `must_exist`, it adds the partition to a group, but creates no group.
+    pub(in crate::queue) async fn pulled_partition(
+        &self,
+        shard: ShardId,
+        group: &GroupId,
+        must_exist: bool,
+    ) -> Result<Arc<QueuePartition>, Error> {
+        if let Some(queue) = self.local.current(shard, group) {
+            queue.start_grace();
+            return Ok(queue);
+        }
+        Box::pin(self.ensure_group(shard, group, must_exist)).await?;
+        self.queue_partition(shard, group, false).await
     }
 
     /// Like `queue_partition`, for background work: it does not use up the workers' grace period.

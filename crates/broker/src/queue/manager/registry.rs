@@ -1,8 +1,11 @@
 //! Reads and changes the record of a queue group in the controller. `sync` copies it to the partitions.
 
+use super::edit::Edit;
 use super::policy::PolicyDto;
+use crate::consent::Basis;
 use crate::context::Context;
 use crate::core::Core;
+use crate::core::basis::is_outdated;
 use crate::core::control::{self, ControllerLeader};
 use crate::core::gather::NodeFailure;
 use crate::core::reserve::Table;
@@ -13,32 +16,16 @@ use crate::queue::QueueManager;
 use crate::queue::delivery::filter::check_requested;
 use crate::queue::types::classes::check_classes;
 use crate::queue::types::error::Error;
+use crate::queue::types::fields::PolicyField;
 use crate::queue::types::names::{check_group, topic_of};
-use flotilla_filter::Filter;
 use flotilla_machine::controller::{self, Command, GroupRecord};
-use flotilla_machine::queue::{Definition, Policy, Refusal, Setting};
+use flotilla_machine::queue::{Policy, Refusal, Setting};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    FeatureLevel, GroupId, LogIndex, Permission, Resource, TimestampMs, TopicId, TopicName,
+    Failure, FeatureLevel, GroupId, LogIndex, Permission, Reason, Resource, TimestampMs, TopicId, TopicName,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// A change of a group.
-#[derive(Clone, Debug, Default)]
-pub(in crate::queue) struct Edit {
-    /// The definition with which a missing group is created. `None` requires the group to exist.
-    pub initial: Option<Definition>,
-    /// The filter that the group must have.
-    pub expected_filter: Option<Filter>,
-    /// The topics to add, and the time until which the group skips the records of those that are new to it.
-    pub topics: Vec<TopicName>,
-    pub start_after: Option<TimestampMs>,
-    pub policy: Option<Policy>,
-    pub changes: Vec<Setting>,
-    pub sets_pause: bool,
-    pub paused_until: Option<TimestampMs>,
-}
 
 pub(in crate::queue) struct Edited {
     pub record: GroupRecord,
@@ -46,19 +33,25 @@ pub(in crate::queue) struct Edited {
 }
 
 declare_request! {
-    /// Returns `false` if the stored record has another revision.
+    /// Returns `false` if the stored record has another revision, or a basis is outdated.
     struct SetQueueGroup {
         group: GroupId,
         revision: LogIndex,
         definition: PolicyDto,
         topics: Vec<(TopicId, Option<TimestampMs>)>,
         detaching: BTreeSet<TopicId>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        bases: Vec<Basis>,
     }
     wire: Wire::new("SetQueueGroup", "Stored"),
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |_| Retry::Safe,
     handle: |request, core: &Core| -> bool {
-        let SetQueueGroup { group, revision, definition, topics, detaching } = request;
+        let SetQueueGroup { group, revision, definition, topics, detaching, bases } = request;
+        let _guard = match core.guard_change(&bases).await {
+            Err(error) if is_outdated(&error) => return Ok(false),
+            guard => guard?,
+        };
         let mut record = GroupRecord { revision, definition: definition.into(), detaching, ..GroupRecord::default() };
         record.topics.extend(topics);
         match core.command(Command::SetQueueGroup { group, record: Arc::new(record) }).await {
@@ -109,6 +102,15 @@ impl QueueManager {
 
     /// Returns `false` if the record was changed since it was read.
     pub(super) async fn store_record(&self, group: &GroupId, record: &GroupRecord) -> Result<bool, Error> {
+        self.store_reviewed(group, record, Vec::new()).await
+    }
+
+    async fn store_reviewed(
+        &self,
+        group: &GroupId,
+        record: &GroupRecord,
+        bases: Vec<Basis>,
+    ) -> Result<bool, Error> {
         if *record == self.queue_record(group) {
             return Ok(true);
         }
@@ -118,6 +120,7 @@ impl QueueManager {
             definition: (&record.definition).into(),
             topics: record.topics.clone().into_iter().collect(),
             detaching: record.detaching.clone(),
+            bases,
         };
         Ok(self.core.call(request).await?)
     }
@@ -131,22 +134,50 @@ impl QueueManager {
         edit: &Edit,
     ) -> Result<Option<Edited>, Error> {
         check_group(group)?;
-        edit.policy.as_ref().map_or(Ok(()), Policy::check).map_err(Refusal::from)?;
+        if edit.fields.is_none() {
+            edit.policy.as_ref().map_or(Ok(()), Policy::check).map_err(Refusal::from)?;
+        }
+        let mut attempted = None;
         loop {
-            let mut record = self.current_record(group).await?;
-            let is_new = record.topics.is_empty();
+            let old = self.current_record(group).await?;
+            let (mut record, is_new) = (old.clone(), old.topics.is_empty());
             if is_new {
                 let Some(initial) = &edit.initial else { return Ok(None) };
                 self.check_name(group).await?;
                 record.definition = initial.clone();
+                record.definition.settings.implicit = self.has_level(FeatureLevel::V0_5).then_some(true);
+            } else if edit.must_be_undeclared && old.definition.settings.implicit.is_none() {
+                // The response to the last attempt may have been lost.
+                if attempted.is_some_and(|attempted: GroupRecord| {
+                    GroupRecord { revision: old.revision, ..attempted } == old
+                }) {
+                    return Ok(Some(Edited { record, is_new: true }));
+                }
+                let failure =
+                    Failure::new(Reason::AlreadyExists, format!("queue group {group} already exists"));
+                return Err(Error::remote(failure.with("resource", "queue group")));
             }
             self.apply_edit(context, group, edit, &mut record)?;
+            let sources = self.check_letter_queue(group, (&old, &record), edit.planned_topic.as_ref())?;
+            let mut bases = Vec::new();
+            if !is_new && edit.declares() {
+                let named = edit.fields.as_deref().unwrap_or_default();
+                bases = self.review_definition(context, group, (&old, &record.definition), named).await?;
+            }
+            if edit.is_dry_run(context) {
+                return Ok(Some(Edited { record, is_new }));
+            }
+            for source in &sources {
+                self.destination(source, group, &record.definition.policy).await?;
+            }
+            attempted = Some(record.clone());
             if !self.has_level(FeatureLevel::V0_3) {
-                self.edit_partitions(group, edit, &record, is_new).await?;
+                let policy = edit.policy.as_ref().map(|_| record.definition.policy.clone());
+                self.edit_partitions(group, &Edit { policy, ..edit.clone() }, &record, is_new).await?;
             } else if record.detaching.iter().any(|topic| record.topics.contains_key(topic)) {
                 self.finish_detach(group).await?;
                 continue;
-            } else if !self.store_record(group, &record).await? {
+            } else if !self.store_reviewed(group, &record, bases).await? {
                 continue;
             }
             return Ok(Some(Edited { record, is_new }));
@@ -182,31 +213,42 @@ impl QueueManager {
             }
             record.topics.entry(id).or_insert(edit.start_after);
         }
-        if record.topics.is_empty() {
+        if edit.planned_topic.is_some() {
+            self.check_reserve(group, TopicId(0), record.topics.is_empty())?;
+        } else if record.topics.is_empty() {
             return Err(Error::invalid("group.topics", "", "the topics in which to create the group"));
         }
-        let (topics, definition) = (self.topics_of(record), &mut record.definition);
-        if edit.sets_pause {
-            definition.paused_until = edit.paused_until;
+        let (mut topics, definition) = (self.topics_of(record), &mut record.definition);
+        edit.merge(definition)?;
+        if let Some(planned) = &edit.planned_topic {
+            if planned.config.is_compacted() && definition.settings.holds_retention() {
+                return Err(Error::Compacted(planned.name.clone()));
+            }
+            topics.insert(planned.name.clone());
         }
-        if let Some(policy) = &edit.policy {
-            definition.policy = policy.clone();
-        }
-        definition.settings = std::mem::take(&mut definition.settings).with(&edit.changes);
         check_classes(&definition.policy, &definition.settings)?;
         check_requested(group, &definition.settings, edit.expected_filter.as_ref())?;
-        if edit.policy.as_ref().is_some_and(|policy| policy.dead_letter_topic.is_some()) {
+        if edit.sets(PolicyField::DeadLetterTopic) && definition.policy.dead_letter_topic.is_some() {
             // The caller chooses where copies of their records are stored.
             self.permit(
                 context,
                 topics.iter().map(|topic| (Permission::Read, Resource::topic(topic.as_str()))),
             )?;
         }
+        if let Some(letters) = definition
+            .policy
+            .dead_letter_topic
+            .as_ref()
+            .filter(|_| edit.declares() && !edit.topics.is_empty())
+        {
+            // The dead letters of the added topics are written there too.
+            self.permit(context, [(Permission::Write, Resource::topic(letters.as_str()))])?;
+        }
         for topic in &topics {
             if definition.settings.holds_retention() {
                 self.check_uncompacted(topic)?;
             }
-            if definition.stores_dead_letters() && (edit.policy.is_some() || !edit.changes.is_empty()) {
+            if definition.stores_dead_letters() && edit.declares() {
                 self.check_uncompacted(&topic_of(&definition.policy, topic, group))?;
             }
         }

@@ -10,8 +10,9 @@ use crate::core::Core;
 use crate::core::control::{ControllerLeader, Version};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::groups::kafka::{SESSION_TIMEOUT, bounded_interval};
-use crate::queue::manager::registry::Edit;
+use crate::queue::manager::edit::Edit;
 use crate::queue::types::error::Error;
+use crate::queue::types::fields::PolicyField;
 use crate::queue::{QueueManager, check_group};
 use flotilla_machine::controller::{Command, GroupRecord};
 use flotilla_machine::queue::{Definition, Refusal, Setting, Settings};
@@ -160,8 +161,12 @@ impl QueueManager {
                 Setting::DeadLetters(settings.dead_letters),
             ];
             let changes = if settings == old.settings { Vec::new() } else { changes.to_vec() };
-            let change =
-                Edit { policy: (policy != old.policy).then_some(policy), changes, ..Edit::default() };
+            let change = Edit {
+                fields: Some(PolicyField::differing(&old.policy, &policy)),
+                policy: (policy != old.policy).then_some(policy),
+                changes,
+                ..Edit::default()
+            };
             if !edit.validate_only && (change.policy.is_some() || !change.changes.is_empty()) {
                 self.change_group(context, &group, &change).await?;
             }

@@ -21,6 +21,18 @@ async fn fail(broker: &Broker, delivery: &Delivery, outcome: Outcome) {
     assert_eq!(settle(broker, Settlement { delay, reason, ..says(delivery, outcome) }).await, None);
 }
 
+/// A node with the queue `orders`, and the topic that was created for it.
+async fn node_with_queue(max_deliveries: u32) -> Node {
+    let (node, name) = (Node::start(config()).await, GroupId::new("orders").unwrap());
+    let policy = Policy { max_deliveries, ..Policy::default() };
+    let queue = QueueChange { policy, fields: vec![PolicyField::MaxDeliveries], ..QueueChange::new(name) };
+    node.broker
+        .create_queue(&context(), CreateQueue { partition_count: 1, ..CreateQueue::new(queue) })
+        .await
+        .unwrap();
+    node
+}
+
 async fn retry(node: &Node, offset: u64) -> Result<JobState, String> {
     let result =
         node.broker.retry_job(&context(), &group(), &topic(), (PartitionId(0), Offset(offset))).await;
@@ -133,14 +145,14 @@ async fn deleting_a_queue_keeps_the_topics_that_another_group_uses() {
         ("earlier letters", &["orders"], Some((LETTERS, "it has dead letters of another group"))),
         ("denied", &[], Some(("orders", "you may not delete it"))),
     ] {
-        let node = node_with(&["a"]).await;
+        let node = node_with_queue(2).await;
         let broker = &node.broker;
+        node.produce(batch(&topic(), &["a"], None)).await.unwrap();
         let create = async |group: &GroupId, topic: &str, policy| {
             let topics = vec![TopicName::new(topic).unwrap()];
             let update = UpdateQueue { group: group.clone(), topics, changes: Vec::new(), policy };
             broker.update_queue_group(&context(), update).await.unwrap()
         };
-        create(&own, "orders", Policy { max_deliveries: 2, ..Policy::default() }).await;
         let job = broker.pull(&context(), Pull { group: own.clone(), ..pull(1) }).await.unwrap().remove(0);
         let error = broker.delete_queue(&context(), &own, false, false).await.unwrap_err();
         assert!(matches!(error, Error::InUse { .. }), "{error}");
@@ -159,6 +171,8 @@ async fn deleting_a_queue_keeps_the_topics_that_another_group_uses() {
             "consumer" => assert_eq!(make_consumer_group(broker).await, None),
             _ => {}
         }
+        // Until then, the pull counts as a worker.
+        sleep(Duration::from_secs(10)).await;
         let context = match other {
             "hidden" => caller(&node, "a", &["delete group:orders", "delete topic:orders*"]).await,
             "denied" => caller(&node, "a", &["delete group:orders", "describe topic:orders"]).await,
@@ -227,14 +241,8 @@ async fn a_new_leader_infers_the_state_and_a_new_queue_inherits_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_schedule_is_deleted_with_its_queue_only_by_force() {
-    let (node, own) = (node_with(&[]).await, GroupId::new("orders").unwrap());
-    let update = UpdateQueue {
-        group: own.clone(),
-        topics: vec![topic()],
-        changes: Vec::new(),
-        policy: Policy::default(),
-    };
-    node.broker.update_queue_group(&context(), update).await.unwrap();
+    let (node, own) = (node_with_queue(5).await, GroupId::new("orders").unwrap());
+    let context = || Context { consent: crate::Consent::Named, ..context() };
     let spec = crate::schedules::ScheduleSpec {
         name: "tick".to_owned(),
         topic: topic(),

@@ -1,7 +1,7 @@
 //! The actions that pause, resume, run and delete a schedule.
 
 use super::{SCHEDULE, of_topic};
-use crate::action::{Action, Outcome};
+use crate::action::{Action, Outcome, effects};
 use crate::error::Error;
 use crate::params::Params;
 use crate::request::Request;
@@ -71,7 +71,7 @@ impl Verb for Delete {
         path: "/console/topics/schedules/delete",
         title: "Delete schedule",
         command: "schedule delete",
-        effect: "This deletes the schedule. The records that it has produced remain.",
+        effect: "The records that it has produced remain.",
         done: "Deleted",
         change: Some(ScheduleChange::Delete),
     };
@@ -114,12 +114,18 @@ impl<V: Verb> Action for Change<V> {
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
         self.topic(request).await?;
-        Ok(html! { p { (V::KIND.effect) } })
+        let effects = if Self::IS_DESTRUCTIVE {
+            effects::review(request, self.deletion()).await?.0
+        } else {
+            html! {}
+        };
+        Ok(html! { (effects) p { (V::KIND.effect) } })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
         let (topic, name) = (self.topic(request).await?, &self.schedule);
         match V::KIND.change {
+            Some(ScheduleChange::Delete) => drop(effects::apply(request, self.deletion()).await?),
             Some(change) => drop(request.broker.change_schedule(&request.context, name, change).await?),
             None => _ = request.broker.run_schedule(&request.context, name).await?,
         }
@@ -129,6 +135,10 @@ impl<V: Verb> Action for Change<V> {
 }
 
 impl<V> Change<V> {
+    fn deletion(&self) -> flotilla_broker::Change {
+        flotilla_broker::Change::DeleteSchedule(self.schedule.clone())
+    }
+
     /// The requested topic, if the schedule belongs to it.
     async fn topic(&self, request: &Request) -> Result<TopicName, Error> {
         let topic = topic_page::load(request)?.name.clone();

@@ -4,6 +4,7 @@ mod access;
 mod actions;
 mod archive;
 mod browser;
+mod effects;
 mod groups;
 mod jobs;
 pub(super) mod log;

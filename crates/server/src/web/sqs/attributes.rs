@@ -4,8 +4,9 @@ use super::error::{Error, Kind, invalid};
 use super::receipts::{self, VISIBILITY_SECONDS};
 use super::request::{Request, has_fifo_name, is_fifo};
 use flotilla_broker::NamedQueue;
-use flotilla_broker::queue::{Backoff, Policy, Setting, Settings, UpdateQueue};
+use flotilla_broker::queue::{Backoff, Policy, PolicyField, QueueChange, Setting, Settings};
 use flotilla_types::sqs::{InvalidAttribute, SqsAttributes, boolean, number};
+use flotilla_types::topic::Retention;
 use flotilla_types::{GroupId, Selector, TopicName, limits};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -192,13 +193,29 @@ impl Definition {
         all
     }
 
-    /// The request that gives a group this definition, if it has `before` now.
-    pub fn update(&self, group: GroupId, before: &Settings) -> UpdateQueue {
-        let (old, new) = (before.entries(), self.settings.entries());
-        let removed = old.iter().filter(|entry| new.iter().all(|kept| kept.name() != entry.name()));
-        let mut changes: Vec<Setting> =
-            removed.filter_map(|entry| Setting::parse(entry.name(), None).ok()).collect();
-        changes.extend(new.iter().filter(|entry| !old.contains(entry)).cloned());
-        UpdateQueue { group, topics: vec![self.name.clone()], policy: self.policy.clone(), changes }
+    /// The change that sets these attributes to their values in this definition, and nothing else.
+    pub fn change(&self, group: GroupId, attributes: &BTreeMap<String, String>) -> QueueChange {
+        let mut change = QueueChange { policy: self.policy.clone(), ..QueueChange::new(group) };
+        let own = SqsAttributes::default().entries();
+        for (name, value) in attributes {
+            match name.as_str() {
+                "VisibilityTimeout" => change.fields.push(PolicyField::LeaseDuration),
+                "MessageRetentionPeriod" => change.retention = Some(self.topic_retention()),
+                "RedrivePolicy" => {
+                    change.fields.push(PolicyField::DeadLetterTopic);
+                    change.fields.extend((!value.is_empty()).then_some(PolicyField::MaxDeliveries));
+                    change.settings.push(Setting::UnlimitedAttempts(self.settings.unlimited_attempts));
+                }
+                _ if own.iter().any(|(known, ..)| known == name) => {
+                    change.sqs_attributes.push((name.clone(), value.clone()))
+                }
+                _ => {}
+            }
+        }
+        change
+    }
+
+    pub fn topic_retention(&self) -> Retention {
+        self.retention.map_or(Retention::Unlimited, Retention::For)
     }
 }

@@ -5,13 +5,12 @@ use super::batch::is_identifier;
 use super::error::{Error, Kind, failed, invalid};
 use super::request::{OfQueue, Request, has_fifo_name, missing, required, within};
 use super::tags;
-use flotilla_broker::admin::{CreateTopic, UpdateTopic};
 use flotilla_broker::groups::{Seek, SeekTo};
-use flotilla_broker::queue::{Depth, Settings};
+use flotilla_broker::queue::{CreateQueue, Depth, PolicyField, QueueChange};
 use flotilla_types::error::Describe;
 use flotilla_types::sqs::{MESSAGE_MAX_BYTES, boolean};
-use flotilla_types::topic::{Retention, TopicSettings};
-use flotilla_types::{GroupId, Permission, Reason, Resource, TopicId, TopicName, dead_letter};
+use flotilla_types::topic::TopicSettings;
+use flotilla_types::{GroupId, Reason, TopicName, dead_letter};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -51,10 +50,15 @@ pub(super) async fn create(request: &Request<'_>, input: Input) -> Result<Value,
     let Request { broker, context, .. } = *request;
     let (given, attributes) = (input.queue_name.unwrap_or_default(), input.attributes.unwrap_or_default());
     let name = TopicName::new(&given).map_err(|_| invalid_name(&given))?;
-    if let Some(existing) = broker.find_queue(context, &name, true).await.map_err(failed)? {
+    let find = || async {
+        let found = broker.find_queue(context, &name, true).await.map_err(failed)?;
+        let Some(existing) = found.filter(|queue| queue.settings.implicit.is_none()) else { return Ok(None) };
         let current = Definition::of(&existing);
         check_equal(&current, &current.clone().with(request, &attributes).await?)?;
-        return Ok(json!({"QueueUrl": request.url(&name)}));
+        Ok::<_, Error>(Some(json!({"QueueUrl": request.url(&name)})))
+    };
+    if let Some(response) = find().await? {
+        return Ok(response);
     }
     let is_fifo = attributes.get("FifoQueue").is_some_and(|value| boolean(value) == Ok(true));
     let stem = if is_fifo { given.strip_suffix(".fifo").unwrap_or_default() } else { &given };
@@ -63,49 +67,50 @@ pub(super) async fn create(request: &Request<'_>, input: Input) -> Result<Value,
     }
     let definition = Definition::new(name.clone()).with(request, &attributes).await?;
     let group = GroupId::new(&given).map_err(|_| invalid_name(&given))?;
-    // A denial of the group must not leave a topic behind.
-    let target = definition.policy.dead_letter_topic.as_ref().map(TopicName::as_str);
-    let needs = [(Permission::Alter, Resource::group(&given)), (Permission::Read, Resource::topic(&given))];
-    for (permission, resource) in
-        needs.into_iter().chain(target.map(|name| (Permission::Write, Resource::topic(name))))
+    let mut queue = QueueChange {
+        policy: definition.policy.clone(),
+        fields: PolicyField::ALL.to_vec(),
+        settings: definition.settings.entries(),
+        ..QueueChange::new(group)
+    };
+    // An existing topic may have other users, so it keeps its settings.
+    if attributes.contains_key("MessageRetentionPeriod")
+        && let Some(topic) =
+            broker.routes().topics.get(&name).filter(|topic| topic.resolved.retention != definition.retention)
     {
-        broker.authorize(context, permission, resource).map_err(failed)?;
+        // The cluster has created it for the dead letters of a queue whose dead-letter queue was deleted.
+        if topic.labels.contains_key(dead_letter::LABEL) {
+            queue.retention = Some(definition.topic_retention());
+        } else {
+            let retention =
+                broker.get_topic(context, &name).await.map_err(failed)?.config.resolved().retention;
+            check_equal(&Definition { retention, ..definition.clone() }, &definition)?;
+        }
     }
-    let topic = CreateTopic {
-        name: name.clone(),
+    let create = CreateQueue {
         // Deduplication IDs are compared within a partition. 0 selects the cluster's default.
         partition_count: u32::from(
             is_fifo && !definition.settings.sqs.unwrap_or_default().deduplicates_per_group,
         ),
-        replication_factor: 0,
         config: TopicSettings {
             max_batch_bytes: Some(BATCH_MAX_BYTES),
             max_retention_delay: Some(RETENTION_DELAY),
-            ..retention_of(&definition)
+            retention: Some(definition.topic_retention()),
+            ..TopicSettings::default()
         },
         labels: tags::to_labels(input.tags.unwrap_or_default())?,
-        validate_only: false,
+        ..CreateQueue::new(queue)
     };
-    match broker.create_topic(context, topic).await {
-        // It is from an interrupted or concurrent request, or has other users, so it keeps its settings.
-        Err(error) if error.describe().reason == Reason::AlreadyExists => {
-            let topic = broker.get_topic(context, &name).await.map_err(failed)?;
-            let existing = Definition { retention: topic.config.resolved().retention, ..definition.clone() };
-            if attributes.contains_key("MessageRetentionPeriod") && existing != definition {
-                // The cluster has created it for the dead letters of a queue whose dead-letter queue was deleted.
-                match topic.labels.contains_key(dead_letter::LABEL) {
-                    true => set_retention(request, &definition, topic.id).await?,
-                    false => check_equal(&existing, &definition)?,
-                }
-            }
-        }
-        result => _ = result.map_err(failed)?,
+    match broker.create_queue(context, create).await {
+        // A concurrent request has created it, or the group reads only other topics.
+        Err(error) if error.describe().reason == Reason::AlreadyExists => find().await?.ok_or_else(|| {
+            let message = format!(
+                "queue {name} already exists, and reads a topic with another name; choose another name"
+            );
+            Error::new(Kind::QueueNameExists, message)
+        }),
+        result => result.map(|_| json!({"QueueUrl": request.url(&name)})).map_err(failed),
     }
-    broker
-        .update_queue_group(context, definition.update(group, &Settings::default()))
-        .await
-        .map_err(failed)?;
-    Ok(json!({"QueueUrl": request.url(&name)}))
 }
 
 fn invalid_name(name: &str) -> Error {
@@ -124,11 +129,6 @@ fn check_equal(existing: &Definition, requested: &Definition) -> Result<(), Erro
     let message =
         format!("queue {} already exists, and its {name} is {value}; use SetQueueAttributes", existing.name);
     Err(Error::new(Kind::QueueNameExists, message))
-}
-
-fn retention_of(definition: &Definition) -> TopicSettings {
-    let retention = definition.retention.map_or(Retention::Unlimited, Retention::For);
-    TopicSettings { retention: Some(retention), ..TopicSettings::default() }
 }
 
 pub(super) async fn url(request: &Request<'_>, input: Input) -> Result<Value, Error> {
@@ -208,28 +208,14 @@ pub(super) async fn get_attributes(request: &Request<'_>, input: Input) -> Resul
 pub(super) async fn set_attributes(request: &Request<'_>, input: Input) -> Result<Value, Error> {
     let Request { broker, context, .. } = *request;
     let queue = request.current_queue(input.queue_url.as_deref()).await?;
-    let before = Definition::of(&queue);
-    let after = before.clone().with(request, &input.attributes.ok_or_else(|| missing("Attributes"))?).await?;
-    broker.update_queue_group(context, after.update(queue.group, &before.settings)).await.map_err(failed)?;
-    if after.retention != before.retention {
-        set_retention(request, &after, queue.topic.id).await?;
-    }
+    let attributes = input.attributes.ok_or_else(|| missing("Attributes"))?;
+    let mut change =
+        Definition::of(&queue).with(request, &attributes).await?.change(queue.group, &attributes);
+    // Frameworks repeat all attributes, and need no permission on the topic for that.
+    change.retention.take_if(|retention| retention.limit() == queue.topic.resolved.retention);
+    broker.change_queue(context, change).await.map_err(failed)?;
     broker.await_propagation(&[]).await;
     Ok(json!({}))
-}
-
-async fn set_retention(request: &Request<'_>, definition: &Definition, id: TopicId) -> Result<(), Error> {
-    let update = UpdateTopic {
-        name: definition.name.clone(),
-        id: Some(id),
-        fields: vec!["config.retention".to_owned()],
-        config: retention_of(definition),
-        labels: BTreeMap::new(),
-        partition_count: 0,
-        replication_factor: 0,
-        validate_only: false,
-    };
-    request.broker.update_topic(request.context, update).await.map(drop).map_err(failed)
 }
 
 pub(super) async fn purge(request: &Request<'_>, input: OfQueue) -> Result<Value, Error> {

@@ -1,7 +1,7 @@
 //! Cancels or reschedules jobs at the leader of their partition.
 
 use super::parked::next_open;
-use super::selection::{Match, READ_BYTES, READS_MAX, offsets};
+use super::selection::{Match, Matches, READ_BYTES, READS_MAX, offsets};
 use crate::forward::{RequestError, Retry, Wire, declare_request};
 use crate::queue::backlog::{Admission, GAPS_MAX};
 use crate::queue::manager::routing::PartitionLeader;
@@ -12,9 +12,10 @@ use crate::queue::{Error, QueueManager};
 use flotilla_machine::queue::parked::{Job, Place};
 use flotilla_machine::queue::{Command, End, Outcome, Queue, Refusal, Settlement};
 use flotilla_types::error::Describe;
-use flotilla_types::{Action, Failure, GroupId, Offset, Reason, ShardId, TimestampMs};
+use flotilla_types::format::rfc3339;
+use flotilla_types::{Action, Failure, GroupId, Offset, Reason, ShardId, TimestampMs, record};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The maximum number of jobs that one request reschedules in a partition.
@@ -80,7 +81,8 @@ impl QueueManager {
         }
         let end = queue.shard.progress().high_watermark;
         let (from, to) = range.map_or((start, end), |(from, to)| (from, to.min(end)));
-        let (mut runs, searched) = queue.find_unsettled(&target, (from, to)).await?;
+        let mut expiring = Expiring { now: queue.now(), due: due.unwrap_or(0), jobs: BTreeMap::new() };
+        let (mut runs, searched) = queue.search(&target, (from, to), &mut expiring).await?;
         // No record is leased or parked between the check of its state and the update of the table.
         let _delivering = queue.lock_backlog().await?;
         let (mut parked, next_parked) = queue.parked_in(&runs, PARKED_MAX).await?;
@@ -93,6 +95,7 @@ impl QueueManager {
             parked.retain(|offset, _| state.parking().void_of(*offset).is_none());
             state.parking().first().is_some()
         })?;
+        queue.refuse_expiring(&expiring, searched, &parked, revoke_leases)?;
         let (dead, waiting): (Vec<Job>, Vec<Job>) =
             parked.into_values().partition(|job| job.place == Place::Dead);
         // A job that is parked only on this node is counted as an open one.
@@ -123,7 +126,60 @@ impl QueueManager {
     }
 }
 
+/// The selected records that expire after `now`, and at or before their new due time.
+#[derive(Default)]
+struct Expiring {
+    now: TimestampMs,
+    due: TimestampMs,
+    jobs: BTreeMap<Offset, TimestampMs>,
+}
+
+impl Expiring {
+    const fn is_possible(&self) -> bool {
+        self.due > self.now
+    }
+
+    fn add(&mut self, found: &Matches, is_selected: impl Fn(Offset) -> bool) {
+        for offset in offsets(&found.runs).filter(|at| is_selected(*at) && !found.excluded.contains(*at)) {
+            let batch = &found.batches[found.batches.partition_point(|batch| batch.end <= offset)];
+            let expiry = batch.record(offset).and_then(|of| record::Parts::read(&of).ok()?.expire_at_ms);
+            self.jobs.extend(expiry.filter(|at| self.now < *at && *at <= self.due).map(|at| (offset, at)));
+        }
+    }
+}
+
 impl QueuePartition {
+    /// Fails if a job below `end` would be rescheduled to a time at which it can no longer be delivered.
+    fn refuse_expiring(
+        &self,
+        expiring: &Expiring,
+        end: Offset,
+        parked: &BTreeMap<Offset, Job>,
+        revoke_leases: bool,
+    ) -> Result<(), Error> {
+        if expiring.jobs.is_empty() {
+            return Ok(());
+        }
+        let held: BTreeSet<Offset> = self.table.lock().leased().filter(|_| !revoke_leases).collect();
+        let first = self.read_state(|state| {
+            let would_expire = |offset: &Offset| match parked.get(offset) {
+                Some(job) if job.place == Place::Dead => false,
+                Some(job) => job.record(0).is_none_or(|of| !of.is_replayed),
+                None if state.is_closed(*offset) || held.contains(offset) => false,
+                None => state.record(*offset).is_none_or(|of| of.dead.is_none() && !of.is_replayed),
+            };
+            let jobs = expiring.jobs.range(..end).filter(|(offset, _)| would_expire(offset));
+            jobs.map(|(offset, expiry)| (*expiry, *offset)).min()
+        })?;
+        let Some((expiry, offset)) = first else { return Ok(()) };
+        let (partition, expiry, due) = (self.place.partition, rfc3339(expiry), rfc3339(expiring.due));
+        let message = format!(
+            "job {partition}@{offset} expires at {expiry}, so it would never run at {due}; \
+             choose an earlier time, or cancel the job and send it again"
+        );
+        Err(Error::remote(Failure::new(Reason::InvalidArgument, message)))
+    }
+
     /// The leased jobs of the runs below `end`, except for those with a settlement in an open transaction.
     fn leased_in(&self, runs: &[Run], end: Offset) -> Result<Vec<Offset>, Error> {
         let leased: BTreeSet<Offset> = self.table.lock().leased().filter(|offset| *offset < end).collect();
@@ -250,10 +306,34 @@ impl QueuePartition {
     }
 
     /// Returns the matching records, and the offset at which the search has ended.
-    async fn find_unsettled(&self, target: &Match, (mut from, to): Run) -> Result<(Vec<Run>, Offset), Error> {
+    pub(super) async fn find_unsettled(
+        &self,
+        target: &Match,
+        range: Run,
+    ) -> Result<(Vec<Run>, Offset), Error> {
+        self.search(target, range, &mut Expiring::default()).await
+    }
+
+    /// Like [`Self::find_unsettled`], and also collects the matches that expire before their new due time.
+    async fn search(
+        &self,
+        target: &Match,
+        (mut from, to): Run,
+        expiring: &mut Expiring,
+    ) -> Result<(Vec<Run>, Offset), Error> {
         if let Match::Offsets(offsets) = target {
-            let within = offsets.iter().filter(|offset| (from..to).contains(*offset));
-            return Ok((within.map(|offset| (*offset, offset.next())).collect(), to));
+            let within = || offsets.iter().copied().filter(|offset| (from..to).contains(offset));
+            if let Some(last) = within().next_back().filter(|_| expiring.is_possible()) {
+                let mut read = from;
+                for offset in within() {
+                    if offset >= read {
+                        let found = self.read_matches(&Match::All, (offset, last.next()), 1).await?;
+                        expiring.add(&found, |offset| offsets.contains(&offset));
+                        read = found.end;
+                    }
+                }
+            }
+            return Ok((within().map(|offset| (offset, offset.next())).collect(), to));
         }
         let mut runs: Vec<Run> = Vec::new();
         for _ in 0..READS_MAX {
@@ -263,6 +343,9 @@ impl QueuePartition {
                 break;
             }
             let found = self.read_matches(target, (from, to), READ_BYTES).await?;
+            if expiring.is_possible() {
+                expiring.add(&found, |_| true);
+            }
             for offset in offsets(&found.runs).filter(|offset| !found.excluded.contains(*offset)) {
                 match runs.last_mut() {
                     Some(last) if last.1 == offset => last.1 = offset.next(),

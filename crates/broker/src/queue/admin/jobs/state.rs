@@ -84,6 +84,9 @@ pub struct Job {
     pub worker: String,
     /// When a waiting, delayed or retrying job became or becomes due.
     pub due: Option<TimestampMs>,
+    /// From this time on, it is not delivered. A replayed job has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<TimestampMs>,
     /// Set while it is running.
     pub lease_expires: Option<TimestampMs>,
     /// It was cancelled while running, so this attempt is its last.
@@ -129,8 +132,8 @@ impl Stored<'_> {
             .max(record.ready_at)
             .saturating_sub(self.ahead)
             .max(deliver_at.unwrap_or(0));
-        let is_expired = times.and_then(|parts| parts.expire_at_ms).is_some_and(|at| at <= self.now);
-        let state = self.state(queue, record, due, is_expired);
+        let expires = times.and_then(|parts| parts.expire_at_ms);
+        let state = self.state(queue, record, due, expires.is_some_and(|at| at <= self.now));
         if !states.is_empty() && !states.contains(&state) {
             return None;
         }
@@ -148,6 +151,7 @@ impl Stored<'_> {
             stack: stack.to_owned(),
             worker: lease.map_or(details.worker, |lease| lease.worker.clone()),
             due: matches!(state, JobState::Waiting | JobState::Delayed | JobState::Retrying).then_some(due),
+            expires,
             lease_expires: lease.map(|lease| lease.until),
             cancel_requested: details.is_cancelled,
             key: parts.as_ref().and_then(|parts| parts.key).map(start_of),

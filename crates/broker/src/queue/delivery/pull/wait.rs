@@ -88,7 +88,7 @@ impl QueueManager {
         let (started, timeout) = (self.clock.monotonic(), timeout.min(self.config.fetch_wait_max));
         let mut queues = Vec::with_capacity(shards.len());
         for shard in shards {
-            queues.push(self.queue_partition(*shard, group, true).await?);
+            queues.push(self.pulled_partition(*shard, group, true).await?);
         }
         let mut first = None;
         loop {

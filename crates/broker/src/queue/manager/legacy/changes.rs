@@ -2,8 +2,8 @@
 
 use crate::forward::{RequestError, Retry, Wire, declare_request};
 use crate::queue::delivery::filter::check_requested;
+use crate::queue::manager::edit::Edit;
 use crate::queue::manager::policy::PolicyDto;
-use crate::queue::manager::registry::Edit;
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::{configure, read_queue};
 use crate::queue::{Error, LETTERS_GROUP, QueueManager};

@@ -228,6 +228,21 @@ async fn changes_have_the_errors_and_warnings_of_the_cli() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edit_of_a_quota_keeps_concurrent_changes_and_confirms_a_removed_limit() {
+    let site = Site::start().await;
+    let mut admin = site.admin().await;
+    let list =
+        run(&mut admin, "quotas/set", &[("principal", "shop"), ("produce", "1MiB"), ("fetch", "2MiB")]).await;
+    let edit = list.links().into_iter().find(|link| link.contains("quotas/set?")).unwrap();
+    let form = admin.get(&edit).await;
+    admin.edit(&form, &[("produce", "3MiB")]).await.expect(200, "3MiB/s 2MiB/s");
+    let review = admin.edit(&form, &[("fetch", "")]).await;
+    assert_eq!(review.effects(), ["remove the fetch_bytes limit of quota shop"]);
+    admin.edit(&review, &[]).await.expect(200, "3MiB/s unlimited");
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_required_authentication_the_page_explains_the_next_step() {
     for (mode, anonymous, administrator) in [
         (AuthMode::Off, "flotilla token generate", "Authentication is off"),

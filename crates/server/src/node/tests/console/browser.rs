@@ -216,12 +216,17 @@ impl Page {
 
     /// The text, with one space in place of tags and whitespace.
     pub fn text(&self) -> String {
-        let runs = self.body.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text));
-        unescape(&runs.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" "))
+        text(&self.body)
     }
 
     pub fn links(&self) -> Vec<String> {
         [self.attributes("href"), self.attributes("src")].concat()
+    }
+
+    /// The effects that a dry run lists.
+    pub fn effects(&self) -> Vec<String> {
+        let items = self.body.split("<li data-effect").skip(1);
+        items.map(|item| text(item.split_once("</li>").unwrap().0)).collect()
     }
 
     /// The values of all attributes with this name.
@@ -262,6 +267,11 @@ pub(super) fn encode(fields: &[(&str, &str)]) -> String {
     let pairs =
         fields.iter().map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC)));
     pairs.collect::<Vec<_>>().join("&")
+}
+
+fn text(html: &str) -> String {
+    let runs = html.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text));
+    unescape(&runs.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" "))
 }
 
 fn attribute(tag: &str, name: &str) -> Option<String> {

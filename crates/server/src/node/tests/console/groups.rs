@@ -192,7 +192,7 @@ async fn the_picture_shows_each_step_of_a_rebalance() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deleted_records_count_as_lost_but_not_as_lag_or_skipped() {
+async fn deleted_records_count_as_lost_but_not_as_lag() {
     let (site, mut admin) = start().await;
     let outdated = admin.get("/console/groups/seek?group=billing&to=start").await;
     let trim = Trim { topic: orders(), partition: PartitionId(0), before: Some(Offset(5)) };
@@ -202,7 +202,7 @@ async fn deleted_records_count_as_lost_but_not_as_lag_or_skipped() {
         page.expect(200, text);
     }
     assert!(page.links().contains(&"/console/topics/records?topic=orders&partition=0&offset=5".to_owned()));
-    admin.until_shown("/console/groups/seek?group=billing&to=end", &["orders/0 2 6 skips 1"]).await;
+    admin.until_shown("/console/groups/seek?group=billing&to=end", &["orders/0 2 6"]).await;
     admin.edit(&outdated, CONFIRM).await.expect(200, "The reviewed offset was deleted in 1 partition");
     site.stop().await;
 }
@@ -212,16 +212,16 @@ async fn deleted_records_count_as_lost_but_not_as_lag_or_skipped() {
 async fn a_seek_commits_the_reviewed_offsets() {
     let (site, mut admin) = start().await;
     for (query, review, expected) in [
-        ("end", "skips 5 records and repeats 0", [6, 6]),
+        ("end", "orders/0 2 6 orders/1 5 6", [6, 6]),
         ("2999-01-01", "The target time is 2999-01-01", [7, 6]),
-        ("start", "skips 0 records and repeats 7", [0, 0]),
-        ("@-1d", "orders/1 5 0 repeats 5", [0, 0]),
-        ("4", "skips 2 records and repeats 1", [4, 4]),
-        ("%2B2", "orders/1 5 6 skips 1 (7 is outside the log)", [4, 6]),
-        ("-1", "orders/0 2 1 repeats 1", [1, 4]),
+        ("start", "orders/0 2 0 orders/1 5 0", [0, 0]),
+        ("@-1d", "orders/0 2 0 orders/1 5 0", [0, 0]),
+        ("4", "orders/0 2 4 orders/1 5 4", [4, 4]),
+        ("%2B2", "orders/1 5 6 7 is outside the log", [4, 6]),
+        ("-1", "orders/0 2 1 orders/1 5 4", [1, 4]),
         ("0&topics=orders&partitions=1", "--to 0 --topic orders --partition 1", [3, 0]),
-        ("group:workers", "repeats 7", [0, 0]),
-        ("group:audit", "repeats 5", [1, 1]),
+        ("group:workers", "orders/0 2 0 orders/1 5 0", [0, 0]),
+        ("group:audit", "orders/0 2 1 orders/1 5 1", [1, 1]),
     ] {
         commit(&site, "billing", [2, 5]).await;
         let before = committed(&site).await;
@@ -250,7 +250,7 @@ async fn an_invalid_or_outdated_seek_changes_nothing() {
         ("group:billing", "", "", "expected a different group"),
         ("end", "", "0", "partitions require a topic"),
         ("end", "orders", "2", "orders/2 does not exist, expected 0 to 1"),
-        ("start", "", "", "Dry run This skips 0 records and repeats 7"),
+        ("start", "", "", "orders/0 2 0 orders/1 5 0"),
     ] {
         let result = admin
             .edit(&page, &[("to", to), ("topics", topics), ("partitions", partitions), CONFIRM[0]])
@@ -270,7 +270,7 @@ async fn skipping_a_queue_does_not_reopen_records_settled_after_the_dry_run() {
     let (broker, context, group) = (site.broker(), site.context(), id("workers"));
     let confirm = [("confirm", "workers")];
     let page = admin.get("/console/groups/seek?group=workers&to=end").await;
-    page.expect(200, "skips 12 records");
+    page.expect(200, "remove 12 unsettled jobs");
     append(&site, 0).await;
     for _ in 0..13 {
         let max_wait = Duration::from_secs(20);
@@ -294,10 +294,10 @@ async fn skipping_a_queue_does_not_reopen_records_settled_after_the_dry_run() {
     }
     append(&site, 1).await;
     admin.edit(&page, &confirm).await.expect(200, "Moved group workers in 2 partitions");
-    let delete = "/console/groups/delete?group=workers";
-    admin.until_shown(delete, &["Unsettled records 1 In flight 0"]).await;
+    let delete = "/console/groups/delete?group=workers&force=true";
+    admin.until_shown(delete, &["remove 1 unsettled job of"]).await;
     fill(&mut admin, "/console/groups/seek?group=workers&to=2", &confirm).await.expect(200, "Moved group");
-    admin.until_shown(delete, &["Unsettled records 10 In flight 0"]).await;
+    admin.until_shown(delete, &["remove 10 unsettled jobs of"]).await;
     site.stop().await;
 }
 
@@ -316,7 +316,10 @@ async fn both_group_types_are_paused_resumed_and_deleted() {
         assert!(!list.links().contains(&url("group")));
     }
     heartbeat(&site, join("alpha", "")).await;
-    admin.until_shown("/console/groups/seek?group=billing&to=end", &["1 active member"]).await;
-    fill(&mut admin, "/console/groups/delete?group=billing", CONFIRM).await.expect(409, "force the deletion");
+    let refused = admin.until_shown("/console/groups/delete?group=billing", &["Request refused"]).await;
+    assert!(!refused.fields().contains_key("confirm"));
+    let forced = admin.edit(&refused, &[("force", "true")]).await;
+    assert_eq!(forced.effects(), ["delete 2 committed offsets of group billing in topic orders"]);
+    admin.edit(&forced, CONFIRM).await.expect(200, "Deleted group billing");
     site.stop().await;
 }

@@ -21,7 +21,8 @@ async fn a_node_receives_a_partition_and_is_drained_and_removed() {
     access::topic(site.broker(), "orders").await;
     site.add_node().await;
     let admin = &mut site.admin().await;
-    let effect = "is copied to node 2 and then deleted from node 1";
+    let effect =
+        "will be on node 2. It is copied to those that do not have it, and then deleted from all other";
     run(admin, "move?topic=orders&partition=0&to=2", effect, &[("to", "2"), ("confirm", "orders/0")])
         .await
         .expect(200, "Requested the move");

@@ -225,6 +225,8 @@ async fn a_dry_run_does_not_apply_to_another_dead_letter_topic() {
     let site = start(policy(), 1).await;
     let mut admin = site.admin().await;
     let form = admin.get(PURGE).await;
+    // A group that has dead letters cannot change their topic.
+    admin.edit(&form, CONFIRM).await.expect(200, "Purged 1 dead letter");
     for group in [group(), GroupId::new("others").unwrap()] {
         configure(&site, group, Policy { dead_letter_topic: TopicName::new("failed").ok(), ..policy() })
             .await;

@@ -101,7 +101,7 @@ async fn each_control_selects_records_or_explains_its_error() {
         let url = format!("{LIST}&{}", encode(&[parameter]));
         browser.until(&url, |page| page.shows(text) && offsets.clone().eq(rows(page))).await;
     }
-    browser.until_shown(&format!("{LIST}&q=value"), &["About 50% of 200 records searched"]).await;
+    browser.until_shown(&format!("{LIST}&q=value"), &["About 50% of 200 offsets searched"]).await;
     site.stop().await;
 }
 

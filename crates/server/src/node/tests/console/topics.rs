@@ -87,7 +87,9 @@ async fn an_update_keeps_concurrent_changes() {
     admin.edit(&old, &[("labels", "a=1\na=2")]).await.expect(400, "a is specified more than once");
     fill(&mut admin, UPDATE, &[("labels", "")])
         .await
-        .expect(200, "flotilla topic update orders --unset labels");
+        .expect(200, "flotilla topic update orders --unset labels.tier");
+    fill(&mut admin, UPDATE, &[("labels", "zone=a")]).await.expect(200, "Updated");
+    admin.edit(&old, &[("labels", "tier=3")]).await.expect(200, "Labels tier 3 zone a");
     site.stop().await;
 }
 
@@ -100,18 +102,18 @@ async fn only_an_irreversible_update_needs_a_dry_run() {
         (topic.config.clone(), topic.partitions.len())
     };
     for (change, effect) in [
-        (("retention", "1d"), Some("older than 1d")),
+        (("retention", "1d"), Some("lower the retention of topic orders from 7d to 1d")),
         (("retention", ""), None),
         (("retention", "unlimited"), None),
-        (("retention", ""), Some("older than 7d")),
-        (("retention_bytes", "2GiB"), Some("per partition are deleted")),
-        (("retention_bytes", "1GiB"), Some("per partition are deleted")),
+        (("retention", ""), Some("from unlimited to 7d")),
+        (("retention_bytes", "2GiB"), Some("retention_bytes of topic orders from unlimited to 2GiB")),
+        (("retention_bytes", "1GiB"), Some("from 2GiB to 1GiB")),
         (("retention_bytes", "unlimited"), None),
-        (("partitions", "3"), Some("increases to 3")),
+        (("partitions", "3"), Some("Dry run This deletes no data now")),
         (("cleanup", "compact"), Some("only the latest record of each key")),
         (("tombstone_retention", "2d"), None),
-        (("cleanup", "compact+delete"), Some("older than 7d")),
-        (("cleanup", ""), Some("The topic is not compacted")),
+        (("cleanup", "compact+delete"), Some("from unlimited to 7d")),
+        (("cleanup", ""), Some("Dry run This deletes no data now")),
     ] {
         let before = state();
         let mut page = fill(&mut admin, UPDATE, &[change]).await;
@@ -132,19 +134,19 @@ async fn a_trim_deletes_only_the_records_in_its_dry_run() {
     let (site, mut admin) = start().await;
     let form = admin.get("/console/topics/trim?topic=orders").await;
     for (before, partitions, effect) in [
-        ("2", "", "4 records from 2 partitions"),
-        ("+4", "", "7 records from 2 partitions"),
-        ("-4", "", "1 record from 1 partition"),
-        ("end", "1", "5 records from 1 partition"),
-        ("@9000-01-01", "", "8 records from 2 partitions"),
+        ("2", "", "delete 4 records of topic orders"),
+        ("+4", "", "delete 7 records of topic orders"),
+        ("-4", "", "delete 1 record of topic orders"),
+        ("end", "1", "delete 5 records of topic orders"),
+        ("@9000-01-01", "", "delete 8 records of topic orders"),
         ("@-1h", "", "no records before"),
-        ("4", "", "offset 4 is beyond the end of orders/0"),
+        ("4", "", "partition 0: offset 4"),
         ("end", "0, 2", "partition 2 does not exist"),
     ] {
         let fields = [("before", before), ("partitions", partitions)];
         reload_until(async || admin.edit(&form, &fields).await, |page| page.shows(effect)).await;
     }
-    let review = admin.until_shown(TRIM_ALL, &["8 records from 2 partitions"]).await;
+    let review = admin.until_shown(TRIM_ALL, &["delete 8 records of topic orders"]).await;
     append(&site, 0, 1).await;
     admin.edit(&review, CONFIRM).await.expect(200, "Trimmed 2 partitions of orders");
     let rows = ["Partition 0 Healthy Node 1 1 3 4 1", "Partition 1 Healthy Node 1 1 5 5 0"];
@@ -155,13 +157,18 @@ async fn a_trim_deletes_only_the_records_in_its_dry_run() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_form_does_not_apply_to_a_recreated_topic() {
     let (site, mut admin) = start().await;
-    let delete = admin.until_shown("/console/topics/delete?topic=orders", &["Partitions 2 Records 8"]).await;
-    let trim = admin.until_shown(TRIM_ALL, &["8 records from 2 partitions"]).await;
+    let delete = admin
+        .until_shown("/console/topics/delete?topic=orders", &["delete topic orders with 8 records"])
+        .await;
+    let trim = admin.until_shown(TRIM_ALL, &["delete 8 records of topic orders"]).await;
     let update = fill(&mut admin, UPDATE, &[("retention", "1h")]).await;
     admin.edit(&delete, CONFIRM).await.expect(200, "No topics");
     create(&mut admin, "orders", &[]).await;
-    for form in [delete, trim, update] {
-        admin.edit(&form, CONFIRM).await.expect(404, "deleted and recreated");
+    append(&site, 0, 4).await;
+    for form in [delete, trim] {
+        admin.edit(&form, CONFIRM).await.expect(409, "the effects have changed since the dry run");
     }
+    admin.edit(&update, CONFIRM).await.expect(404, "topic orders has id");
+    admin.until_shown("/console/topics", &["orders Healthy 4", "7d"]).await;
     site.stop().await;
 }

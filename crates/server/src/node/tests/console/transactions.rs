@@ -5,9 +5,10 @@ use super::groups::prepare_with_member;
 use super::site::Site;
 use super::topics::orders;
 use flotilla_broker::admin::Trim;
+use flotilla_broker::produce::KafkaSession;
 use flotilla_broker::testing::batch;
 use flotilla_broker::transactions::{Holder, InitProducer};
-use flotilla_types::{Offset, PartitionId, ProducerStamp, Sequence, TransactionalId};
+use flotilla_types::{FeatureLevel, Offset, PartitionId, ProducerStamp, Sequence, TransactionalId};
 use std::time::Duration;
 
 const LIST: &str = "/console/transactions";
@@ -83,12 +84,31 @@ async fn a_form_aborts_only_the_transaction_that_it_shows() {
     admin.submit(&stale, &confirm).await.expect(409, "in epoch 0 is not open; nothing was aborted");
 
     let page = admin.until_shown(DETAIL, &["epoch 1", "orders 0 8 2"]).await;
-    let form = admin.until_shown(&link(&page, "/abort").unwrap(), &["Dry run"]).await;
+    let form = admin.until_shown(&link(&page, "/abort").unwrap(), &["can start a new one"]).await;
     admin.submit(&form, &confirm).await.expect(200, "Aborted the transaction of copier");
     admin.until_shown(LIST, &["No open transactions"]).await;
     admin.until_shown("/console/topics/record?topic=orders&partition=0&offset=8", &["was aborted"]).await;
     let trim = Trim { topic: orders(), partition: PartitionId(0), before: Some(Offset(8)) };
     assert!(site.broker().trim(&site.context(), vec![trim]).await.unwrap().is_empty());
     admin.until_shown("/console/topics/records?topic=orders&partition=0", &["Only aborted records"]).await;
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_abort_says_that_it_fences_a_kafka_producer() {
+    let site = Site::start().await;
+    prepare_with_member(&site, "client").await;
+    let (broker, context, mut admin) = (site.broker(), site.context(), site.admin().await);
+    admin.until(LIST, |_| broker.has_level(FeatureLevel::KAFKA_GROUPS)).await;
+    let id = TransactionalId::new("copier").unwrap();
+    let (producer, epoch) = broker.init_kafka_transactional(&context, &id, 900_000, None).await.unwrap();
+    let (holder, session, partitions) =
+        (Holder { id, producer, epoch }, KafkaSession::default(), [("orders".to_owned(), 0)]);
+    broker.add_kafka_partitions(&context, &session, &holder, &partitions).await.unwrap();
+    let page = admin.until(DETAIL, |page| link(page, "/abort").is_some()).await;
+    let form =
+        admin.until_shown(&link(&page, "/abort").unwrap(), &["is fenced, and must be recreated"]).await;
+    admin.submit(&form, &[("confirm", "copier")]).await.expect(200, "Aborted the transaction");
+    assert!(broker.add_kafka_partitions(&context, &session, &holder, &partitions).await.is_err());
     site.stop().await;
 }

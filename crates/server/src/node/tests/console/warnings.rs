@@ -50,19 +50,13 @@ async fn a_change_has_the_same_warnings_in_the_console_and_the_api() {
         .await;
     }
 
-    let request = v1::CheckTopicUsageRequest {
-        topic: topic.clone(),
-        trim: true,
-        deliver_after: seconds(60),
-        filter: "route('a,b')".to_owned(),
-    };
-    let unsettled = format!("queue group {} has 2 unsettled records in {topic}", queue_data::group());
-    flotilla_testkit::until(&unsettled, async || {
+    let (deliver_after, filter) = (seconds(60), "route('a,b')".to_owned());
+    let request = v1::CheckTopicUsageRequest { topic, deliver_after, filter, ..Default::default() };
+    flotilla_testkit::until("the filter's warning", async || {
         let warnings = api.check_topic_usage(authorized(&site, request.clone())).await.unwrap().into_inner();
-        matches!(&warnings.messages[..], [filter, trim] if filter.contains("one pattern") && trim.contains(&unsettled))
+        matches!(&warnings.messages[..], [filter] if filter.contains("one pattern"))
     })
     .await;
-    browser.until_shown(&format!("/console/topics/trim?topic={topic}&before=end"), &[&unsettled]).await;
 
     let fields = [("name", "new"), ("tombstone_retention", "1h")];
     fill(&mut browser, "/console/topics/create", &fields).await.expect(200, "without cleanup compact");

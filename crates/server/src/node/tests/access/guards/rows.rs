@@ -170,6 +170,9 @@ fn changes() -> Vec<Row> {
         ["alter group", "read topic"] =>
             broker.update_queue_group(caller, cell.queue_update(Policy { order_by_key: true, ..Policy::default() })).await,
             logs r#"old="order_by_key=false" new="order_by_key=true""#;
+        ["alter group"] => broker.change_queue(caller, by_key(cell.queue.clone())).await,
+            logs r#"old="order_by_key=false" new="order_by_key=true""#;
+        ["alter group", "read topic"] => broker.create_queue(caller, new_queue(cell)).await, logs "order_by_key=true";
         ["alter group"] => broker.change_queue_settings(caller, &cell.queue, vec![no_hold()]).await,
             logs r#"new="hold_retention=false""#;
         ["kafka:alter_configs group"] => broker.edit_group_configs(caller, &group_edit(cell)).await,
@@ -193,7 +196,7 @@ fn changes() -> Vec<Row> {
         ["delete group", "read topic"] => step(broker.purge_dead_letters(caller, letters(cell), false).await).await;
     };
     let of_schedules = rows! { Writing, no_records, |cell, broker, caller|
-        ["write topic", "alter topic"] => broker.replace_schedule(caller, &cell.schedule(12), false).await,
+        ["write topic", "alter topic"] => broker.put_schedule(caller, &cell.schedule(12), &[], false).await,
             logs r#"result="ok" old="recurrence="#;
         ["kafka:alter topic", "kafka:alter_configs topic"] =>
             broker.change_schedule(caller, &cell.name, ScheduleChange::Delete).await, logs "key_bytes=6";
@@ -360,6 +363,18 @@ fn trim(cell: &Cell) -> Trim {
 
 fn detach(cell: &Cell) -> groups::DeleteOffsets {
     groups::DeleteOffsets { group: cell.queue.clone(), topic: cell.topic.clone(), partitions: Vec::new() }
+}
+
+fn by_key(group: flotilla_types::GroupId) -> queue::QueueChange {
+    let policy = Policy { order_by_key: true, ..Policy::default() };
+    queue::QueueChange { policy, fields: vec![queue::PolicyField::Order], ..queue::QueueChange::new(group) }
+}
+
+fn new_queue(cell: &Cell) -> queue::CreateQueue {
+    queue::CreateQueue::new(queue::QueueChange {
+        topics: vec![cell.topic.clone()],
+        ..by_key(cell.group.clone())
+    })
 }
 
 fn no_hold() -> Setting {

@@ -68,7 +68,7 @@ pub(super) const SECTION: Section = Section {
             query: &[GROUP, ("force", "true")],
             kind: Kind::Action {
                 acls: &[("delete", "group:billing")],
-                fields: &[("confirm", "billing")],
+                fields: &[("force", "true"), ("confirm", "billing")],
                 command: "flotilla group delete billing --force",
             },
         },
