@@ -6,6 +6,7 @@ use flotilla_broker::monitor::{MissingNodes, TopicState};
 use flotilla_broker::partitions::PartitionState;
 use flotilla_types::format::size;
 use maud::{Markup, html};
+use std::sync::Arc;
 
 /// Ordered by severity.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,7 +57,7 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    pub fn of<'a>(topics: impl IntoIterator<Item = &'a TopicState>) -> Self {
+    pub fn of<'a>(topics: impl IntoIterator<Item = &'a Arc<TopicState>>) -> Self {
         let mut totals = Self::default();
         for (topic, partition) in
             topics.into_iter().flat_map(|of| of.partitions.iter().map(move |one| (of, one)))

@@ -214,16 +214,16 @@ async fn known_contents(site: &Site) -> Contents {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_listed_effects_are_those_that_happen() {
-    for Row { steps, url, edits, name, effects, after } in ROWS {
+    for &Row { steps, url, edits, name, effects, after } in ROWS {
         println!("{url} {edits:?}");
         let (site, mut admin) = start().await;
         queue_data::create(&site, policy()).await;
-        for step in *steps {
+        for step in steps {
             perform(&site, &mut admin, *step).await;
         }
         let (form, mut expected) = (admin.get(url).await, known_contents(&site).await);
         // Records must reach the age of a lower retention.
-        let is_complete = |page: &Page| page.effects() == *effects;
+        let is_complete = |page: &Page| page.effects() == effects;
         let review = reload_until(async || admin.edit(&form, edits).await, is_complete).await;
         admin.edit(&review, &[]).await.expect(400, "the confirmation is");
         // A skip is bounded by its offsets instead.
@@ -235,7 +235,7 @@ async fn the_listed_effects_are_those_that_happen() {
 
         let result = admin.edit(&review, &[("confirm", name)]).await;
         assert!(result.status == 200 && result.body.contains("data-outcome"), "{}", result.text());
-        for (key, count) in *after {
+        for (key, count) in after {
             assert!(expected.remove(*key).is_some_and(|before| Some(before) != *count), "{key}");
             expected.extend(count.map(|count| ((*key).to_owned(), count)));
         }
