@@ -9,7 +9,8 @@ use flotilla_broker::produce::NewRecord;
 use flotilla_broker::queue::{Due, JobSelection, JobSelector, Outcome};
 use flotilla_broker::testing::offset_commit;
 use flotilla_types::format::rfc3339;
-use flotilla_types::{Clock, FeatureLevel, GroupId, PartitionId, SystemClock};
+use flotilla_types::time::SystemClock;
+use flotilla_types::{Clock, FeatureLevel, GroupId, PartitionId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
