@@ -35,12 +35,15 @@ use controller::{
 };
 use flotilla_types::error::Describe;
 use flotilla_types::{NodeId, Offset, Permission, ProducerEpoch, ProducerId, Resource, TopicId, TopicName};
+use futures::future::join_all;
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
 /// Producer ids taken from the controller at once.
 const PRODUCER_ID_BLOCK: u32 = 1000;
+/// The number of partitions that one request trims at a time.
+const CONCURRENT_TRIMS: usize = 32;
 
 /// The requests between nodes that this component handles.
 pub(crate) const HANDLERS: &[Handler<Admin>] = &[
@@ -242,14 +245,15 @@ impl Admin {
 
     pub async fn trim(&self, context: &Context, trims: Vec<Trim>) -> Result<Vec<TrimFailed>, Error> {
         let mut failed = Vec::new();
-        for trim in trims {
-            let trimmed = self.trim_partition(context, &trim).await;
-            if let Err(error) = trimmed {
-                failed.push(TrimFailed {
-                    topic: trim.topic,
-                    partition: trim.partition,
+        for trims in trims.chunks(CONCURRENT_TRIMS) {
+            let pending: Vec<_> = trims.iter().map(|trim| self.trim_partition(context, trim)).collect();
+            for (Trim { topic, partition, .. }, result) in trims.iter().cloned().zip(join_all(pending).await)
+            {
+                failed.extend(result.err().map(|error| TrimFailed {
+                    topic,
+                    partition,
                     failure: error.describe(),
-                });
+                }));
             }
         }
         Ok(failed)

@@ -1,7 +1,7 @@
 //! Cancels moves. A cancellation is a move back to the nodes that the shard started from.
 
+use super::MembershipManager;
 use super::layout::{Layout, ShardLayout};
-use super::{MembershipManager, MovePartition};
 use crate::context::Context;
 use crate::core::control::{ControllerLeader, Error, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
@@ -66,33 +66,6 @@ impl MembershipManager {
         tracing::info!(%request, shards = cancelled.shards, client = %context.client, "moves cancelled");
         self.core.await_version(version, self.core.config.create_wait).await;
         Ok(cancelled)
-    }
-
-    /// Refuses a move to the nodes that a running move is leaving, if a cancellation keeps the data on them.
-    pub(super) fn refuse_reversal(&self, request: &MovePartition) -> Result<(), Error> {
-        let (routes, MovePartition { topic, partition, to, .. }) = (self.core.routes(), request);
-        let placed =
-            routes.topics.get(topic).and_then(|route| route.partitions.get(partition.get() as usize));
-        let Some(id) = placed.map(|placed| placed.shard) else { return Ok(()) };
-        let origin = self
-            .core
-            .read_controller(|state| state.running_move(id).map(|running| running.origin.clone()))?;
-        let is_same =
-            |a: &[NodeId], b: &[NodeId]| a.len() == b.len() && a.iter().all(|node| b.contains(node));
-        let Some(origin) = origin.filter(|origin| is_same(origin, to)) else { return Ok(()) };
-        let layout = self.layout()?;
-        let Some(shard) = layout.shards.get(&id) else { return Ok(()) };
-        let has_data = origin.iter().all(|node| shard.voters.contains(node));
-        if !has_data || is_same(&origin, &shard.target) || refusal(&layout, shard, Some(&origin)).is_some() {
-            return Ok(());
-        }
-        let names =
-            |nodes: &[NodeId]| nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ");
-        let (from, target) = (names(&origin), names(&shard.target));
-        Err(Error::Refused(format!(
-            "cannot move partition {topic}/{partition}: its move to {target} is running, and its data is still on {from}; \
-             to keep it there, run `flotilla cluster moves --cancel {topic}/{partition}`"
-        )))
     }
 
     async fn cancel_moves_here(&self, request: &CancelMoves) -> Result<CancelledMoves, Error> {

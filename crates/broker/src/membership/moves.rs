@@ -4,7 +4,6 @@ use super::MembershipManager;
 use super::capacity::{check_memory, gained};
 use super::layout::NodeLayout;
 use super::nodes::unknown_node;
-use crate::consent::Consent;
 use crate::context::Context;
 use crate::core::control::{ControllerLeader, Error, Version, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
@@ -99,12 +98,6 @@ impl MembershipManager {
     pub async fn move_partition(&self, context: &Context, request: MovePartition) -> Result<(), Error> {
         let moved = async {
             self.core.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
-            // In Kafka's protocol, a reassignment replaces the running one, and a rollback relies on that.
-            if !matches!(context.consent, Consent::Protocol) && self.refuse_reversal(&request).is_err() {
-                // The move may have completed already.
-                self.core.freshen().await?;
-                self.refuse_reversal(&request)?;
-            }
             let version = self.call(request.clone()).await?.version;
             if !request.validate_only {
                 tracing::info!(topic = %request.topic, partition = %request.partition, client = %context.client, "partition move requested");

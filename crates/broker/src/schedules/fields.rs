@@ -43,7 +43,7 @@ impl ScheduleSpec {
     pub(crate) fn keep(&mut self, fields: &[ScheduleField], old: &Self, follows_key: bool) {
         let zone_of = |spec: &Self| match &spec.recurrence {
             Recurrence::Cron { zone, .. } => Some(zone.clone()),
-            _ => None,
+            Recurrence::Every(_) => None,
         };
         let zone = if fields.contains(&ScheduleField::Zone) { zone_of(old) } else { zone_of(self) };
         for field in ScheduleField::ALL.into_iter().filter(|field| fields.contains(field)) {

@@ -167,7 +167,13 @@ impl Action for Move {
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
         self.send(request, true).await?;
+        let shard = self.target.route(request)?.shard;
+        let moves =
+            request.broker.list_moves(&request.context).await.map(|list| list.moves).unwrap_or_default();
         Ok(html! {
+            @for running in moves.iter().filter(|of| of.shard == shard && of.started_at.is_some()) {
+                p { "Its move to " (names(&running.to)) " is running, and its data is still on " (names(&running.from)) "." }
+            }
             p {
                 "The partition will be on " (names(&self.to)) ". It is copied to those that do not have it, "
                 "and then deleted from all other nodes."

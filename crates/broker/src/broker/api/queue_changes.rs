@@ -8,7 +8,7 @@ use crate::consent::Reach;
 use crate::context::Context;
 use crate::core::basis::{TopicState, until_current};
 use crate::forward::RequestError;
-use crate::queue::{CreateQueue, Error, Policy, QueueChange, QueueGroup, dead_letter_topic};
+use crate::queue::{CreateQueue, Error, Policy, QueueChange, QueueGroup, Warning, dead_letter_topic};
 use flotilla_machine::controller::Controller;
 use flotilla_machine::queue::Refusal;
 use flotilla_types::error::Describe;
@@ -35,6 +35,7 @@ impl Broker {
         audit, new = values::queue_change(&create.queue))]
     pub async fn create_queue(&self, context: &Context, create: CreateQueue) -> Result<QueueGroup, Error> {
         let CreateQueue { mut queue, partition_count, replication_factor, config, labels } = create;
+        let mut warnings = Vec::new();
         if queue.topics.is_empty() {
             let name = TopicName::new(queue.group.as_str()).map_err(|error| {
                 Error::invalid(
@@ -54,9 +55,16 @@ impl Broker {
                     labels,
                     validate_only,
                 };
-                let planned = self.queues.check_new_queue(context, &queue, &new).await?;
-                self.create_queue_topic(context, &new).await?;
+                let mut planned = self.queues.check_new_queue(context, &queue, &new).await?;
+                if let Some(created) = self.create_queue_topic(context, &new).await?
+                    && context.consent.concerns(Reach::Named)
+                {
+                    let messages = self.topic_warnings(context, &created, None).await;
+                    warnings
+                        .extend(messages.into_iter().map(|message| Warning { topic: name.clone(), message }));
+                }
                 if validate_only {
+                    planned.warnings.append(&mut warnings);
                     return Ok(planned);
                 }
                 // The topic is new, so it has the retention of its creation.
@@ -64,7 +72,9 @@ impl Broker {
             }
             queue.topics.push(name);
         }
-        self.change_queue_and_topic(context, &queue, true).await
+        let mut created = self.change_queue_and_topic(context, &queue, true).await?;
+        created.warnings.append(&mut warnings);
+        Ok(created)
     }
 
     /// Changes the given fields of a queue group, and adds topics to it.
@@ -94,7 +104,11 @@ impl Broker {
 impl Broker {
     /// Creates the topic of a queue. The request's ID marks it as that queue's, and lets concurrent creations all succeed.
     #[crate::boxed]
-    async fn create_queue_topic(&self, context: &Context, create: &CreateTopic) -> Result<(), admin::Error> {
+    async fn create_queue_topic(
+        &self,
+        context: &Context,
+        create: &CreateTopic,
+    ) -> Result<Option<admin::Topic>, admin::Error> {
         let audit = Audit::new(context, "create_topic");
         let needs = self.needs_of_topic(context, Permission::Create, &create.name, &create.config);
         audit.set_resources(&needs);
@@ -109,8 +123,10 @@ impl Broker {
         result.as_ref().map_or_else(|error| audit.fail(error), |_| audit.succeed());
         match result {
             // It was created in another way in the meantime, so the queue only reads it.
-            Err(error) if error.describe().reason == Reason::AlreadyExists => self.core.freshen().await,
-            result => result.map(drop),
+            Err(error) if error.describe().reason == Reason::AlreadyExists => {
+                self.core.freshen().await.map(|()| None)
+            }
+            result => result.map(Some),
         }
     }
 

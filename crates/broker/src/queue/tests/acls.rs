@@ -139,6 +139,12 @@ async fn the_owner_of_a_topic_lists_and_detaches_its_groups() {
     let delivery = take(broker, 1).await.remove(0);
     assert_eq!(detach(&owner, &group(), &topic()).await, Err(Reason::NonEmptyGroup));
     assert_eq!(settle(broker, says(&delivery, Outcome::Acknowledge)).await, None);
+    assert_eq!(
+        detach(&owner, &group(), &topic()).await,
+        Err(Reason::NonEmptyGroup),
+        "its pull counts as a worker"
+    );
+    tokio::time::sleep(Duration::from_secs(10)).await;
     for id in [group(), consumers] {
         assert_eq!(detach(&reader, &id, &topic()).await, Err(Reason::PermissionDenied));
         assert_eq!(detach(&owner, &id, &other).await, Err(Reason::PermissionDenied));

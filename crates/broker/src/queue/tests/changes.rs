@@ -185,6 +185,7 @@ async fn a_create_gives_its_policy_only_to_a_group_that_a_worker_has_created() {
         broker.change(&context(), change("create-queue ledger max_deliveries=3"), Confirm::Everything).await;
     assert_eq!(again.unwrap_err().describe().reason, Reason::AlreadyExists);
     assert_eq!(broker.get_queue_group(&context(), &name).await.unwrap().unwrap().policy.max_deliveries, 2);
+    make(broker, "delete-group audit").await;
     let deleted = broker.delete_queue(&context(), &name, true, false).await.unwrap();
     assert_eq!(deleted.kept[&world::topic("ledger")], "it was not created for this queue");
 }

@@ -17,7 +17,8 @@ fn reporting(require_group: bool) -> Open {
 async fn a_stream_reports_whether_it_created_the_group() {
     let custom = Policy { max_deliveries: 50, order_by_key: true, ..Policy::default() };
     let state = |created, policy: &Policy| {
-        Ok(Event::Group { created, policy: policy.clone(), settings: Settings::default() })
+        let settings = Settings::default().with(&[Setting::Implicit(bool::then_some(created, true))]);
+        Ok(Event::Group { created, policy: policy.clone(), settings })
     };
     for (existing, require_group, expected) in [
         (None, false, state(true, &Policy::default())),

@@ -43,6 +43,7 @@ async fn delivery_ids_end_with_their_group() {
     delete(true).await.unwrap();
     let acknowledge = || says(&held, Outcome::Acknowledge);
     assert_eq!(settle(&node.broker, acknowledge()).await, Some(Reason::LeaseExpired));
+    configure(&node.broker, Policy::default()).await;
     let again = take(&node.broker, 1).await.remove(0);
     assert_eq!((again.offset, again.delivery_count), (held.offset, 1), "a new group begins again");
     assert_ne!(again.id, held.id);

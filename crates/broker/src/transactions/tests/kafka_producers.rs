@@ -171,7 +171,9 @@ async fn one_epoch_commits_and_aborts_records_and_offsets() {
     assert_eq!((failures[0].is_some(), failures[1].is_some()), (false, true));
     let found = client.broker.describe_kafka_transaction(&context(), &id("t")).await.unwrap();
     assert_eq!((found.state, &found.partitions), (State::Ongoing, &vec![(topic(), PartitionId(1))]));
-    assert_eq!(client.broker.list_kafka_transactions(&context()).await, Ok(vec![found]));
+    assert!(found.abort_fences);
+    let listed = crate::transactions::Transaction { abort_fences: false, ..found };
+    assert_eq!(client.broker.list_kafka_transactions(&context()).await, Ok(vec![listed]));
 }
 
 #[tokio::test(start_paused = true)]

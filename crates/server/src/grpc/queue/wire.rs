@@ -3,7 +3,7 @@
 mod policy;
 
 pub(in crate::grpc) use crate::grpc::groups::wire::group_id;
-pub(super) use policy::{policy_from_wire, policy_to_wire};
+pub(in crate::grpc) use policy::{policy_from_wire, policy_to_wire};
 
 use crate::grpc::count;
 use crate::grpc::groups::wire::named;

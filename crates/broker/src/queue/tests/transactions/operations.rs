@@ -27,6 +27,7 @@ async fn an_operator_overrides_a_pending_settlement_and_the_transaction_still_co
                 let refused = broker.delete_queue_group(&context(), &group(), false).await.unwrap_err();
                 assert_eq!(refused.describe().reason, Reason::NonEmptyGroup);
                 broker.delete_queue_group(&context(), &group(), true).await.unwrap();
+                crate::queue::tests::configure(broker, by_key()).await;
             }
             _ => {
                 broker.delete_topic(&context(), &topic(), None).await.unwrap();

@@ -44,9 +44,7 @@ async fn a_move_is_cancelled_only_after_its_dry_run_and_confirmation() {
     let mut browser = site.browser();
     assert!(browser.get(HOME).await.links().iter().any(|link| link == CANCEL));
     let back = "/console/nodes/move?topic=orders&partition=0&to=1";
-    let refusal =
-        browser.until_shown(back, &["its move to node 2 is running, and its data is still on node 1"]).await;
-    assert!(!refusal.fields().contains_key("confirm"));
+    browser.until_shown(back, &["Its move to node 2 is running, and its data is still on node 1"]).await;
     let form = browser.get(CANCEL).await;
     form.expect(200, "returns to node 1");
     form.expect(200, COMMAND);
