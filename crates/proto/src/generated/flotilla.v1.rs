@@ -964,7 +964,7 @@ pub mod trim_topic_request {
 pub struct TrimTopicResponse {
     #[prost(message, repeated, tag = "1")]
     pub errors: ::prost::alloc::vec::Vec<PartitionError>,
-    /// The queue groups that had unsettled records before the trim.
+    /// Not set since 0.5: a trim that would delete unsettled jobs is refused until it is confirmed.
     #[prost(message, optional, tag = "2")]
     pub warnings: ::core::option::Option<Warnings>,
 }

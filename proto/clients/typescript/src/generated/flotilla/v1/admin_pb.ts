@@ -814,7 +814,7 @@ export type TrimTopicResponse = Message<"flotilla.v1.TrimTopicResponse"> & {
   errors: PartitionError[];
 
   /**
-   * The queue groups that had unsettled records before the trim.
+   * Not set since 0.5: a trim that would delete unsettled jobs is refused until it is confirmed.
    *
    * @generated from field: flotilla.v1.Warnings warnings = 2;
    */
