@@ -230,6 +230,13 @@ async fn a_file_that_cannot_be_applied_changes_nothing() {
     assert!(taken.code == Some(5) && taken.errors.contains("stdin:2: "), "{taken:?}");
     assert_eq!(node.run_as("operator", "export", "").succeeded().out, before);
 
+    // The owner of a topic may list a group that reads it, but not describe that group.
+    node.run("access grant tenant create,describe,alter,read topic:read", "").succeeded();
+    node.run("queue create read -g foreign", "").succeeded();
+    let token = node.run("token create tenant", "").succeeded().out;
+    std::fs::write(node.1.path().join("tenant"), token).unwrap();
+    node.run_as("tenant", "apply -", "topics: {read: {retention: 30d}}").succeeded();
+
     node.run("access deny operator describe topic:totals", "").succeeded();
     for principal in ["operator", "billing"] {
         for line in ["export", "apply - --prune --yes"] {

@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | `Named`: it is what the change names | accepted | accepted |
 //! | `Implied`: the protocol's call has always meant it | must confirm | accepted |
-//! | `Foreign`: it belongs to another queue, or is a schedule | must confirm | refused |
+//! | `Foreign`: it belongs to another queue, is a schedule, or follows from an omitted setting | must confirm | refused |
 
 use flotilla_types::effect::{Confirm, Count, Effect, EffectKind, UNCONFIRMED};
 use flotilla_types::{Failure, GroupId, LogIndex, Reason, TopicId};

@@ -36,13 +36,15 @@ impl Limits {
 
     /// Whether any of the limits is lower.
     pub fn is_stricter_than(self, other: Self) -> bool {
-        fn is_lower<T: Ord>(new: Option<T>, old: Option<T>) -> bool {
-            new.is_some_and(|new| old.is_none_or(|old| new < old))
-        }
         is_lower(self.retention, other.retention)
             || is_lower(self.longest, other.longest)
             || is_lower(self.bytes, other.bytes)
     }
+}
+
+/// Compares two limits. `None` is unlimited.
+pub(crate) fn is_lower<T: Ord>(new: Option<T>, old: Option<T>) -> bool {
+    new.is_some_and(|new| old.is_none_or(|old| new < old))
 }
 
 /// The offsets below which limits delete records.

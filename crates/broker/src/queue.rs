@@ -87,6 +87,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<delivery::stage::StageSettlements>(),
     Handler::of::<admin::stats::GetStats>(),
     Handler::of::<effects::survey::Survey>(),
+    Handler::of::<manager::recent_pulls::RememberPulls>(),
     Handler::of::<manager::legacy::lookup::ListQueues>(),
     Handler::of::<manager::legacy::changes::Configure>(),
     Handler::of::<manager::policy::GetPolicy>(),

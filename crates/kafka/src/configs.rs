@@ -51,7 +51,8 @@ impl<'a> Alteration<'a> {
         let name = admin::topic_name(self.name)?;
         let routes = call.service.broker.routes();
         let edit = |current: &TopicRoute| {
-            check_level(call, topic::edit(&current.config, &current.labels, &parsed, &routes.topic_defaults)?)
+            let edit = topic::edit(&current.config, &current.labels, &parsed, &routes.topic_defaults)?;
+            check_level(call, TopicEdit { replaces_all: !self.is_incremental, ..edit })
         };
         let edited = call.service.broker.edit_topic(changes.start()?, &name, self.validate_only, &edit).await;
         edited.map_err(|error| admin::error(&error, Code::InvalidConfig))?;

@@ -32,7 +32,17 @@ impl QueueManager {
         reach: Reach,
     ) -> Option<Planned> {
         let (is_visible, queue) = self.describe_reader(context, "queue", group, topic);
-        let message = format!("remove {} of {queue} in topic {}", count.of("unsettled job"), topic.name);
+        let mut message = format!("remove {} of {queue} in topic {}", count.of("unsettled job"), topic.name);
+        let receives_letters = self.read_controller(|state| {
+            let mut groups = state.queue_groups().all().values();
+            groups.any(|of| of.definition.policy.dead_letter_topic.as_ref() == Some(&topic.name))
+        });
+        if group.as_str() == topic.name.as_str()
+            && receives_letters.unwrap_or(false)
+            && self.owns_dead_letters(&topic.name)
+        {
+            message.push_str(", including the dead letters of other queues");
+        }
         let effect = in_topic(EffectKind::Jobs, group.as_str(), topic, reach, message);
         (count.number() != Some(0)).then(|| effect.counting(count).visible_if(is_visible))
     }

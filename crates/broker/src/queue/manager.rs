@@ -9,7 +9,7 @@ pub(crate) mod message_ids;
 pub(crate) mod policy;
 pub(super) mod pull_lines;
 pub(crate) mod read;
-pub(super) mod recent_pulls;
+pub(crate) mod recent_pulls;
 pub(crate) mod registry;
 mod restoring;
 pub(super) mod routing;

@@ -51,7 +51,7 @@ impl ScheduleSpec {
                 ScheduleField::Topic => self.topic = old.topic.clone(),
                 // Another topic may not have the partition.
                 ScheduleField::Partition => {
-                    self.partition = old.partition.filter(|_| !follows_key && self.topic == old.topic)
+                    self.partition = old.partition.filter(|_| !follows_key && self.topic == old.topic);
                 }
                 ScheduleField::Recurrence => self.recurrence = old.recurrence.clone(),
                 ScheduleField::Zone => {}

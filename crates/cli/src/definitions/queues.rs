@@ -104,7 +104,7 @@ impl Queue {
     fn change(&self, is_new: bool, changed: &[&str], topics: Vec<String>) -> Result<Change> {
         let (mut policy, mut settings, mut reset) =
             (QueuePolicy::default(), QueueChanges::default(), Vec::new());
-        for key in changed {
+        for key in changed.iter().filter(|key| **key != "topics") {
             match (field(key), self.get(key)) {
                 (Some(field), None) => reset.push(field.path()),
                 (Some(field), Some(text)) => {

@@ -134,8 +134,8 @@ async fn queues(admin: &Admin) -> Result<BTreeMap<String, (QueueGroup, QueueSett
     let (mut found, mut queues) =
         (stream::iter(ids).map(describe).buffered(REQUESTS_IN_FLIGHT), BTreeMap::new());
     while let Some(result) = found.next().await {
-        // A group may be deleted after it was listed.
-        if !result.as_ref().is_err_and(is_not_found) {
+        // A group may be deleted after it was listed, and the owner of a topic may not describe all its readers.
+        if !result.as_ref().is_err_and(|error| is_not_found(error) || is_denied(error)) {
             let (group, settings) = result?;
             queues.insert(group.group_id.clone(), (group, settings));
         }

@@ -118,7 +118,11 @@ impl Action for Set {
     }
 
     fn command(&self) -> String {
-        command_line("quota set", &self.0.entity, quota::options(&self.0.entity, self.0.limits))
+        command_line(
+            "quota set",
+            &self.0.entity,
+            NAMES.into_iter().zip(quota::texts(self.0.limits)).collect(),
+        )
     }
 
     fn change(&self) -> Option<Change> {

@@ -65,7 +65,7 @@ pub(crate) fn edit(
     defaults: &Labels,
 ) -> Result<TopicEdit, String> {
     let (was_compacted, mut settings) = (settings.is_compacted(), settings.clone());
-    let mut edit = TopicEdit { settings: Vec::new(), labels: labels.clone() };
+    let mut edit = TopicEdit { labels: labels.clone(), ..TopicEdit::default() };
     // The configs of tiered storage depend on each other, so they are edited as labels and applied together.
     let changes_tiering =
         tiering_configs().any(|config| changes.iter().any(|(name, _)| *name == config.name));

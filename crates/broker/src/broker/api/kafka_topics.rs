@@ -25,6 +25,8 @@ pub struct TopicEdit {
     pub settings: Vec<Entry>,
     /// All labels after the change.
     pub labels: BTreeMap<String, String>,
+    /// Whether the settings that are reset were only omitted. The edit is then refused if that deletes stored records.
+    pub replaces_all: bool,
 }
 
 #[crate::operations]
@@ -88,7 +90,7 @@ impl Broker {
         edit: &(dyn Fn(&TopicRoute) -> Result<TopicEdit, String> + Sync),
     ) -> Result<Topic, admin::Error> {
         let update = |current: &TopicRoute| -> Result<UpdateTopic, String> {
-            let TopicEdit { settings, labels } = edit(current)?;
+            let TopicEdit { settings, labels, .. } = edit(current)?;
             let fields = settings.iter().map(|(setting, _)| setting.path).chain(["labels"]);
             let config: TopicSettings = settings.iter().copied().collect();
             assert!(config.schema_subject.is_none(), "an edit sets no subject");
@@ -105,10 +107,15 @@ impl Broker {
         };
         let attempt = || async {
             let routes = self.current_routes().await?;
-            let planned = update(find_topic(&routes, name)?.as_ref()).map_err(admin::Error::Refused)?;
+            let current = find_topic(&routes, name)?;
+            let mut planned = update(current.as_ref()).map_err(admin::Error::Refused)?;
             audit.set_old(values::current_topic(&routes, name));
             audit.set_new(values::topic_update(&planned));
             self.check_compacted_update(&planned).await?;
+            if edit(current.as_ref()).is_ok_and(|edit| edit.replaces_all) {
+                planned.config = planned.result(&current.config, &current.labels).0;
+                planned.fields = ["config", "labels"].map(str::to_owned).into();
+            }
             let reviewed = self.queues.review_topic_update(context, &planned, None).await?;
             self.admin.edit_topic(&reviewed, name, &update).await
         };

@@ -4,7 +4,7 @@ use crate::admin::{self, CreateTopic, UpdateTopic};
 use crate::broker::Broker;
 use crate::broker::audit::{Audit, Fields, values};
 use crate::broker::needs::{group, of_queue_change, topic};
-use crate::consent::Reach;
+use crate::consent::{Consent, Reach};
 use crate::context::Context;
 use crate::core::basis::{TopicState, until_current};
 use crate::forward::RequestError;
@@ -246,6 +246,8 @@ impl Broker {
                 .filter_map(|(name, groups)| Some((name, groups.into_keys().next()?))),
         );
 
+        // In SQS, dead letters outlive their queue.
+        let keeps_letters = matches!(context.consent, Consent::Protocol);
         let (mut deleted, mut kept) = (Vec::new(), BTreeMap::new());
         let may = |(permission, resource): (Permission, Resource<'_>)| {
             self.core.may(context, permission, &resource)
@@ -263,7 +265,10 @@ impl Broker {
                     "you may not delete it".to_owned()
                 }
                 _ if name.as_str() != id.as_str()
-                    && self.queues.has_letters(name, &|letter| letter.group != *id).await? =>
+                    && self
+                        .queues
+                        .has_letters(name, &|letter| keeps_letters || letter.group != *id)
+                        .await? =>
                 {
                     "it has dead letters of another group".to_owned()
                 }

@@ -307,6 +307,7 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<queue::delivery::pull::wait::Wait>(queues).await;
     table.one_node::<queue::admin::stats::GetStats>(queues).await;
     table.one_node::<queue::effects::survey::Survey>(queues).await;
+    table.one_node::<queue::manager::recent_pulls::RememberPulls>(queues).await;
     table.one_node::<queue::manager::legacy::lookup::ListQueues>(queues).await;
     table.one_node::<queue::admin::repartition::DedupWindow>(queues).await;
 

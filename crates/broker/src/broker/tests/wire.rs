@@ -475,6 +475,8 @@ impl Samples {
             queue::effects::survey::Survey { cuts: of(cuts.map(|cut| (1024, cut))) },
             losses,
         );
+        let pulls = queue::manager::recent_pulls::RememberPulls { group: group(), topics: of([7]) };
+        self.add("Queue.RememberPulls", pulls, ());
         self.add("Queue.Stats", stats::GetStats { group: group(), shards: vec![shard] }, [summary()]);
         let listed = json!([{"group": "g", "topics": ["orders"], "is_used": true, "lag": 3}]);
         self.add(

@@ -278,9 +278,10 @@ impl QueueManager {
     ) -> Result<(), Error> {
         check_group(group)?;
         let stats = self.queue_stats(context, group, None).await?;
-        if !force {
-            check_unused(group, &stats)?;
-        }
+        let is_in_use = match check_unused(group, &stats) {
+            Err(error) if !force => return Err(error),
+            checked => checked.is_err(),
+        };
         if stats.is_empty() && self.queue_record(group).detaching.is_empty() {
             return Err(Refusal::UnknownGroup(group.clone()).into());
         }
@@ -288,6 +289,9 @@ impl QueueManager {
         context.review(self.detach_effects(context, group, &topics).await, false).map_err(Error::remote)?;
         if context.consent.is_dry_run() {
             return Ok(());
+        }
+        if is_in_use {
+            self.remember_pulls(group, &topics).await;
         }
         self.detach(group, topics).await?;
         tracing::info!(%group, client = %context.client, "queue group deleted");

@@ -172,10 +172,10 @@ impl QueueManager {
                 losses.records = self.count_records(&shard, (start, before)).await;
                 ranges.extend(groups.into_iter().map(|(group, _)| (group, (zero, before))));
             }
-            Cut::Retention { old, new, released } => {
+            Cut::Retention { old: before, new: after, released } => {
                 let reader = &self.log.reader;
                 let (old, new) =
-                    (expiry::ends(reader, &shard, old).await?, expiry::ends(reader, &shard, new).await?);
+                    (expiry::ends(reader, &shard, before).await?, expiry::ends(reader, &shard, after).await?);
                 let holders = of_queues(&shard, Queue::retained_from);
                 let held_without = |released: Option<&GroupId>| {
                     let others = holders.iter().filter(|(group, _)| Some(group) != released);
@@ -192,7 +192,18 @@ impl QueueManager {
                 }
                 for (group, holds) in groups {
                     let from = if holds { old.forced } else { old.all() };
-                    let to = if holds && released.as_ref() != Some(&group) { new.forced } else { new.all() };
+                    let still_holds = holds && released.as_ref() != Some(&group);
+                    let (to, deadline) =
+                        if still_holds { (new.forced, after.longest) } else { (new.all(), after.retention) };
+                    if holds && to < end && from < end && expiry::is_lower(deadline, before.longest) {
+                        // The newer jobs are lost too, unless they are settled before the earlier deadline.
+                        let newer = self.count_jobs(&shard, &group, (from.max(to), end), false).await;
+                        if newer.number() != Some(0) {
+                            let all = self.count_jobs(&shard, &group, (from, end), false).await;
+                            losses.jobs.push((group, upper_bound(all)));
+                            continue;
+                        }
+                    }
                     ranges.push((group, (from, to)));
                 }
             }

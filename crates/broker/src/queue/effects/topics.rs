@@ -11,6 +11,7 @@ use crate::forward::RequestError;
 use crate::groups::FetchOffsets;
 use crate::queue::QueueManager;
 use crate::queue::types::names::topic_of;
+use flotilla_machine::queue::Definition;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::effect::{Count, EffectKind};
 use flotilla_types::error::Describe;
@@ -52,7 +53,16 @@ impl QueueManager {
             let message = format!("reduce the replicas of topic {} from {replicas} to {factor}", old.name);
             effects.push(protection(&old, "replication_factor", Reach::Named, message));
         }
-        effects.extend(self.cleanup_effects(context, (&old, &new), own).await);
+        let (before, after) = (&old.config, &new.config);
+        let changed = [
+            ("cleanup", before.cleanup != after.cleanup),
+            ("retention", before.retention != after.retention),
+            ("retention_bytes", before.retention_bytes != after.retention_bytes),
+            ("min_compaction_lag", before.min_compaction_lag != after.min_compaction_lag),
+        ];
+        let omits = changed.into_iter().any(|(name, is_changed)| is_changed && !update.names_setting(name));
+        let reach = if omits { Reach::Foreign } else { Reach::Implied };
+        effects.extend(self.cleanup_effects(context, (&old, &new), own, reach).await);
         // Any other update cannot combine with a concurrent change to delete data.
         let bases = if effects.is_empty() { Vec::new() } else { vec![old.basis()] };
         context.review(effects, update.validate_only).map_err(admin::Error::remote)?;
@@ -80,7 +90,7 @@ impl QueueManager {
             new.defaults
                 .extend(changes.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))));
             if Limits::of(&new.resolved()).is_stricter_than(Limits::of(&old.resolved())) {
-                effects.extend(self.cleanup_effects(context, (&old, &new), None).await);
+                effects.extend(self.cleanup_effects(context, (&old, &new), None, Reach::Implied).await);
                 bases.push(old.basis());
             }
         }
@@ -116,6 +126,7 @@ impl QueueManager {
                     self.survey(&topic, &|partition| cuts.get(&partition).copied().map(Cut::Before)).await;
                 effects.extend(records_effect(&topic, losses.records, Reach::Named, ""));
                 effects.extend(self.reader_effects(context, &topic, &losses, None));
+                effects.extend(self.uncopied_effects(context, &topic, losses.records, None).await);
                 ends = losses.ends;
             }
             for (partition, before) in cuts {
@@ -155,6 +166,8 @@ impl QueueManager {
                 losses.jobs.remove(own);
                 effects.extend(letters_effect(topic, losses.dead_letters, Reach::Named));
                 losses.dead_letters = Count::Exact(0);
+            } else {
+                effects.extend(self.uncopied_effects(context, topic, losses.records, None).await);
             }
             effects.extend(self.reader_effects(context, topic, &losses, None));
         }
@@ -165,14 +178,6 @@ impl QueueManager {
                 record.topics.len() == 1,
                 Reach::Implied,
             ));
-            let policy = &record.definition.policy;
-            if !policy.copy_value && self.routes().topics.contains_key(&topic_of(policy, &topic.name, group))
-            {
-                let (is_visible, queue) = self.describe_reader(context, "queue", group, topic);
-                let message = format!("delete the records to which the dead letters of {queue} refer");
-                let effect = in_topic(EffectKind::Protection, group.as_str(), topic, Reach::Foreign, message);
-                effects.push(effect.visible_if(is_visible));
-            }
         }
         for (name, created) in &topic.schedules {
             effects.push(Planned::of_schedule(name, *created, schedules).in_topic(topic.name.as_str()));
@@ -216,15 +221,16 @@ impl QueueManager {
         (count != Count::Exact(0)).then(|| effect.counting(count).visible_if(is_visible))
     }
 
-    /// What retention and compaction delete under the new settings.
+    /// What retention and compaction delete under the new settings. `reach` applies to the records.
     async fn cleanup_effects(
         &self,
         context: &Context,
         (old, new): (&TopicState, &TopicState),
         own: Ownership<'_>,
+        reach: Reach,
     ) -> Vec<Planned> {
         let (before, after, mut effects) = (old.resolved(), new.resolved(), Vec::new());
-        if !context.consent.concerns(Reach::Implied) && !needs_survey(context, old) {
+        if !context.consent.concerns(reach) && !needs_survey(context, old) {
             return effects;
         }
         let (limits, mut records) = ((Limits::of(&before), Limits::of(&after)), Count::Exact(0));
@@ -235,14 +241,46 @@ impl QueueManager {
             effects = self.reader_effects(context, old, &losses, own);
             records = losses.records;
         }
-        if after.cleanup.is_compacted() && !before.cleanup.is_compacted() {
+        let compacts_sooner =
+            !before.cleanup.is_compacted() || after.min_compaction_lag < before.min_compaction_lag;
+        if after.cleanup.is_compacted() && compacts_sooner {
             let losses = self.survey_topic(old, Cut::Before(None)).await;
             let jobs =
                 losses.jobs.iter().map(|(group, count)| (group.clone(), upper_bound(*count))).collect();
             effects = self.reader_effects(context, old, &Losses { jobs, ..losses.clone() }, own);
             (records, cause) = (upper_bound(losses.records), " by compaction");
         }
-        records_effect(old, records, Reach::Implied, cause).into_iter().chain(effects).collect()
+        effects.extend(self.uncopied_effects(context, old, records, own).await);
+        records_effect(old, records, reach, cause).into_iter().chain(effects).collect()
+    }
+
+    /// The queues whose dead letters have no copies, so that they cannot be replayed without the deleted records.
+    #[crate::boxed]
+    async fn uncopied_effects<'a>(
+        &'a self,
+        context: &'a Context,
+        topic: &'a TopicState,
+        records: Count,
+        own: Ownership<'a>,
+    ) -> Vec<Planned> {
+        let mut effects = Vec::new();
+        for (group, record) in topic.groups.iter().filter(|_| records.number() != Some(0)) {
+            let Definition { policy, settings, .. } = &record.definition;
+            if policy.copy_value {
+                continue;
+            }
+            let stored_in = topic_of(policy, &topic.name, group);
+            let found =
+                self.has_letters(&stored_in, &|of| of.group == *group && of.topic == topic.name).await;
+            if found.unwrap_or(true) {
+                let (is_visible, queue) = self.describe_reader(context, "queue", group, topic);
+                let message = format!("delete records to which the dead letters of {queue} may refer");
+                let reach = reach_of_reader(settings.holds_retention(), group, own);
+                let effect = in_topic(EffectKind::Protection, group.as_str(), topic, reach, message);
+                effects.push(effect.visible_if(is_visible));
+            }
+        }
+        effects
     }
 
     /// The jobs and dead letters among deleted records.
@@ -254,14 +292,17 @@ impl QueueManager {
         own: Ownership<'_>,
     ) -> Vec<Planned> {
         let jobs = losses.jobs.iter().filter_map(|(group, count)| {
-            // Kafka's share groups do not hold retention, and expect their records to be deleted.
             let holds =
                 topic.groups.get(group).is_none_or(|record| record.definition.settings.holds_retention());
-            let reach = if holds && Some(group) != own { Reach::Foreign } else { Reach::Implied };
-            self.jobs_effect(context, (group, topic), *count, reach)
+            self.jobs_effect(context, (group, topic), *count, reach_of_reader(holds, group, own))
         });
         jobs.chain(letters_effect(topic, losses.dead_letters, Reach::Foreign)).collect()
     }
+}
+
+/// Kafka's share groups do not hold retention, and expect their records to be deleted.
+fn reach_of_reader(holds_retention: bool, group: &GroupId, own: Ownership<'_>) -> Reach {
+    if holds_retention && Some(group) != own { Reach::Foreign } else { Reach::Implied }
 }
 
 /// A call that gets no effects needs the leaders only if something besides the records could be affected.

@@ -1,13 +1,17 @@
 //! The groups that workers have recently pulled from through this node. If such a group is missing, it was deleted, and a pull
 //! must not create it again: the new group would have no filter, and deliver the whole topic.
 
-use flotilla_types::{GroupId, Monotonic, TopicId};
+use crate::forward::{Wire, declare_request};
+use crate::queue::QueueManager;
+use flotilla_types::{GroupId, Monotonic, TopicId, TopicName};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long after its last pull a deleted group is remembered.
 pub(in crate::queue) const REMEMBERED_FOR: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time of the last pull. It has at most twice as many entries as groups were pulled from in that time.
 #[derive(Debug, Default)]
@@ -26,5 +30,26 @@ impl RecentPulls {
             pulls.retain(|_, last| now.since(*last) < REMEMBERED_FOR);
         }
         pulls.insert(key, now);
+    }
+}
+
+declare_request! {
+    /// Counts as a pull from each topic.
+    struct RememberPulls { group: GroupId, topics: Vec<TopicId> }
+    wire: Wire::queue("RememberPulls", "Done"),
+    handle: |request, queues: &QueueManager| -> () {
+        for topic in request.topics {
+            queues.local.recent_pulls.insert((topic, request.group.clone()), queues.clock.monotonic());
+        }
+        Ok(())
+    }
+}
+
+impl QueueManager {
+    /// Prepares all nodes for the deletion of a group that has workers, because a load balancer may send their pulls to any.
+    pub(in crate::queue) async fn remember_pulls(&self, group: &GroupId, topics: &BTreeSet<TopicName>) {
+        let routes = self.routes();
+        let topics = topics.iter().filter_map(|name| Some(routes.topics.get(name)?.id)).collect();
+        self.gather_all(self, RESPONSE_TIMEOUT, RememberPulls { group: group.clone(), topics }).await;
     }
 }

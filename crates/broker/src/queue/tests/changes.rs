@@ -23,7 +23,7 @@ const TABLE: &[(&[&str], &str)] = &[
     (&["update-topic orders retention=2m"], "protection orders, !records orders <=6"),
     (
         &["update-topic orders retention=2m max_retention_delay=1s"],
-        "protection orders, protection orders, !records orders 6, !jobs billing 5",
+        "protection orders, protection orders, !records orders 6, !jobs billing <=7",
     ),
     (
         &["update-topic events retention=2m", "update-topic events max_retention_delay=1s"],
@@ -33,6 +33,16 @@ const TABLE: &[(&[&str], &str)] = &[
         &["update-topic events max_retention_delay=1s", "update-topic events retention=2m"],
         "protection events, !records events 3, !jobs events 3",
     ),
+    (&["update-topic events max_retention_delay=1s"], "protection events, !jobs events <=3"),
+    (&["update-queue events hold_retention=false"], "protection events, !jobs events <=3"),
+    (
+        &[
+            "update-topic ledger cleanup=compact min_compaction_lag=30d",
+            "update-topic ledger min_compaction_lag=1s",
+        ],
+        "protection ledger, !records ledger <=12",
+    ),
+    (&["update-queue jobs dead_letter_copy_value=false", "trim jobs 2"], "records jobs 2, !protection jobs"),
     (&["update-topic jobs.jobs.dlq labels"], "!protection jobs.jobs.dlq"),
     (&["update-topic jobs.jobs.dlq labels.dead-letters-of"], "!protection jobs.jobs.dlq"),
     (&["update-topic jobs.jobs.dlq labels.team=a"], ""),
@@ -238,7 +248,7 @@ async fn two_changes_that_delete_jobs_only_together_are_not_both_accepted() {
         for (node, line) in lines {
             let planned =
                 cluster.broker(node).change(&context, change(line), Confirm::DryRun).await.unwrap().effects;
-            assert!(planned.iter().all(|effect| effect.kind != EffectKind::Jobs));
+            assert!(planned.iter().all(|effect| effect.count != Some(Count::Exact(3))));
             changes.push(cluster.broker(node).change(&context, change(line), Confirm::of(&planned)));
         }
         let refused: Vec<_> = join_all(changes).await.into_iter().filter_map(Result::err).collect();
@@ -264,6 +274,12 @@ async fn a_worker_that_pulls_blocks_a_deletion_and_does_not_recreate_its_group()
     };
     let (waited, ()) = tokio::join!(waiting, deletion);
     assert!(waited.unwrap_err().to_string().contains("queue group mail was deleted"));
+    for broker in cluster.brokers() {
+        assert_eq!(
+            broker.pull(&context, pull.clone()).await.unwrap_err().describe().reason,
+            Reason::NotFound
+        );
+    }
     for _ in 0..3 {
         tokio::time::sleep(Duration::from_secs(40)).await;
         assert_eq!(
@@ -329,6 +345,30 @@ async fn replacing_a_whole_policy_ends_no_protection() {
     };
     let message = broker.update_queue_group(&context, update).await.unwrap_err().to_string();
     assert!(message.contains("end the order by key of queue events, and stop storing"), "{message}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_protocol_deletes_no_records_by_an_omitted_setting_and_no_dead_letters() {
+    let cluster = world::start(1).await;
+    let (broker, context) =
+        (cluster.broker(NodeId(1)), Context { consent: Consent::Protocol, ..administrator() });
+    let reset = async |name: &str, replaces_all| {
+        let setting =
+            flotilla_types::topic::SETTINGS.iter().find(|setting| setting.name == "cleanup").unwrap();
+        let edit = crate::TopicEdit { settings: vec![(setting, None)], replaces_all, ..Default::default() };
+        broker.edit_topic(&context, &world::topic(name), false, &|_| Ok(edit.clone())).await
+    };
+    make(broker, "update-topic ledger retention=2m").await;
+    make(broker, "update-topic ledger cleanup=compact").await;
+    send(broker, "ledger", 2).await;
+    tokio::time::sleep(Duration::from_secs(150)).await;
+    assert!(is_unconfirmed(&reset("ledger", true).await.unwrap_err()));
+    reset("ledger", false).await.unwrap();
+
+    make(broker, "delete-schedule tick").await;
+    let deleted = broker.delete_queue(&context, &world::group("jobs"), true, false).await.unwrap();
+    assert_eq!(deleted.deleted, [world::topic("jobs")]);
+    assert!(deleted.kept.contains_key(&world::topic("jobs.jobs.dlq")));
 }
 
 #[tokio::test(start_paused = true)]

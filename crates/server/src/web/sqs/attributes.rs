@@ -207,7 +207,7 @@ impl Definition {
                     change.settings.push(Setting::UnlimitedAttempts(self.settings.unlimited_attempts));
                 }
                 _ if own.iter().any(|(known, ..)| known == name) => {
-                    change.sqs_attributes.push((name.clone(), value.clone()))
+                    change.sqs_attributes.push((name.clone(), value.clone()));
                 }
                 _ => {}
             }

@@ -93,7 +93,7 @@ async fn edit(
 ) -> Result<Value, Error> {
     let edit = |topic: &TopicRoute| {
         let mut labels = topic.labels.clone();
-        change(&mut labels).map(|()| TopicEdit { settings: Vec::new(), labels })
+        change(&mut labels).map(|()| TopicEdit { labels, ..TopicEdit::default() })
     };
     let queue = request.queue(url).await?;
     request.broker.edit_topic(request.context, &queue.topic.name, false, &edit).await.map_err(failed)?;

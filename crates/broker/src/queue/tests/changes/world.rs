@@ -61,6 +61,7 @@ fn queue_change(name: &str, options: &[&str]) -> QueueChange {
             "max_deliveries" => change.policy.max_deliveries = value.parse().unwrap(),
             "max_in_flight" => change.policy.max_in_flight = value.parse().unwrap(),
             "lease_duration" => change.policy.lease_ms = duration::parse(value).unwrap().as_millis() as u64,
+            "dead_letter_copy_value" => change.policy.copy_value = value.parse().unwrap(),
             "dead_letter_topic" => change.policy.dead_letter_topic = TopicName::new(value).ok(),
             _ => change
                 .settings

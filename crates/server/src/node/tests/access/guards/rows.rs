@@ -354,7 +354,7 @@ fn unarchived() -> TopicSettings {
 
 fn topic_edit() -> TopicEdit {
     let settings = unarchived().entries().into_iter().filter(|(_, value)| value.is_some()).collect();
-    TopicEdit { settings, labels: [("team".to_owned(), "a".to_owned())].into() }
+    TopicEdit { settings, labels: [("team".to_owned(), "a".to_owned())].into(), replaces_all: false }
 }
 
 fn trim(cell: &Cell) -> Trim {

@@ -123,7 +123,7 @@ pub(super) const SECTION: Section = Section {
             kind: Kind::Action {
                 acls: &[ADMIN],
                 fields: &[("principal", "shop"), ("produce", "1MiB"), ("fetch", ""), ("requests", "600/m")],
-                command: "flotilla quota set shop --produce 1MiB --requests 10",
+                command: "flotilla quota set shop --produce 1MiB --fetch unlimited --requests 10",
             },
         },
         Row {
