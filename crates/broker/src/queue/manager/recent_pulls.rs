@@ -5,7 +5,6 @@ use crate::forward::{Wire, declare_request};
 use crate::queue::QueueManager;
 use flotilla_types::{GroupId, Monotonic, TopicId, TopicName};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -50,6 +49,8 @@ impl QueueManager {
     pub(in crate::queue) async fn remember_pulls(&self, group: &GroupId, topics: &BTreeSet<TopicName>) {
         let routes = self.routes();
         let topics = topics.iter().filter_map(|name| Some(routes.topics.get(name)?.id)).collect();
-        self.gather_all(self, RESPONSE_TIMEOUT, RememberPulls { group: group.clone(), topics }).await;
+        let request = RememberPulls { group: group.clone(), topics };
+        // An offline node must not prevent the deletion.
+        drop(self.gather_all(self, RESPONSE_TIMEOUT, request).await);
     }
 }
