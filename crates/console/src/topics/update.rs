@@ -107,6 +107,7 @@ impl Action for Update {
     }
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
+        self.require_unchanged(&*topic_page::load(request)?)?;
         let (effects, result) = effects::review(request, Change::UpdateTopic(self.update())).await?;
         let warnings = self.warnings(request, result).await;
         Ok(html! { (effects) @for warning in warnings { p { (ui::text(&warning)) } } })
