@@ -1,5 +1,6 @@
 //! The commands that change or delete something, and the effects that the node reports for them.
 
+use crate::definitions::Node;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Ended, flotilla, run_at};
 use serde_json::Value;
@@ -86,9 +87,9 @@ fn summary(effects: &[Value]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_has_the_effects_of_its_dry_run_and_a_refusal_changes_nothing() {
-    let cluster = Cluster::start(1, "").await;
+    let node = Node::start().await;
     for (index, case) in CASES.iter().enumerate() {
-        let run = |line: &str| flotilla(&cluster, &line.replace('$', &format!("case{index}")), "a\nb\n");
+        let run = |line: &str| node.run(&line.replace('$', &format!("case{index}")), "a\nb\n");
         for line in case.setup {
             run(line).succeeded();
         }

@@ -11,10 +11,10 @@ use tempfile::TempDir;
 const FILE: &str = include_str!("definitions.yaml");
 
 /// A node that requires authentication, and the directory of its bootstrap token.
-struct Node(Cluster, TempDir);
+pub(super) struct Node(Cluster, TempDir);
 
 impl Node {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let words = ["token", "generate"];
         let token = ended(binaries::command(&binaries::plain().cli).args(words), &words, "").succeeded();
         let directory = tempfile::tempdir().expect("a temporary directory");
@@ -24,7 +24,7 @@ impl Node {
         Self(Cluster::start(1, &settings).await, directory)
     }
 
-    fn run(&self, line: &str, input: &str) -> Ended {
+    pub(super) fn run(&self, line: &str, input: &str) -> Ended {
         self.run_as("admin", line, input)
     }
 
@@ -54,7 +54,7 @@ async fn an_export_recreates_a_cluster_and_a_second_apply_changes_nothing() {
     first.run("queue send emails waiting", "").succeeded();
     let pruned = first.run("apply - --prune --yes", empty).succeeded();
     // The deletion of the topic does not list the job again.
-    assert_eq!(pruned.out.matches("1 job of queue emails").count(), 1, "{pruned:?}");
+    assert_eq!(pruned.out.matches("1 unsettled job of queue emails").count(), 1, "{pruned:?}");
     assert!(pruned.errors.contains("schema unit@2 is not pruned"), "{pruned:?}");
     first.run("schema delete total --permanent --yes", "").succeeded();
     first.run("apply - --prune --yes", empty).succeeded();
@@ -160,7 +160,7 @@ async fn a_file_changes_only_what_it_names_and_deletes_only_what_was_confirmed()
     assert_eq!(export(), expected);
     node.run("apply - --yes", filtered).succeeded();
 
-    // Each of two changes keeps the job, so no dry run lists it, and the second is refused.
+    // Two changes delete the record only together, so no dry run lists that, and the second is refused.
     node.run("apply -", "queues: {held: , owner: }\ntopics: {ledger: }").succeeded();
     node.run("queue send held job", "").succeeded();
     node.run("produce ledger", "record\n").succeeded();
@@ -174,7 +174,10 @@ async fn a_file_changes_only_what_it_names_and_deletes_only_what_was_confirmed()
     let stopped = node.run("apply - --yes", both);
     assert!(stopped.code == Some(1) && stopped.errors.contains("only 1 of 2 requests"), "{stopped:?}");
     let repeated = node.run("apply -", both);
-    assert!(repeated.code == Some(2) && repeated.out.contains("1 job of queue held"), "{repeated:?}");
+    assert!(
+        repeated.code == Some(2) && repeated.out.contains("1 unsettled job of queue held"),
+        "{repeated:?}"
+    );
     assert!(node.run("queue receive held -n 1 --ack", "").succeeded().out.contains("job"));
 
     // The node has created this topic for its queue.

@@ -108,7 +108,7 @@ async fn a_group_is_made_with_its_policy_shown_changed_and_listed_by_its_type() 
     assert_eq!((&made["max_deliveries"], &made["lease_duration"]), (&9.into(), &"2m".into()));
     assert_eq!(billing("create", &[TOPIC]).refused(), ("ALREADY_EXISTS".to_owned(), 5));
     assert_eq!(billing("create", &[TOPIC, "--if-not-exists"]).json(), made);
-    let changed = billing("update", &["--order", "key", "--unset", "lease-duration"]).json();
+    let changed = billing("update", &["--order", "key", "--unset", "lease-duration"]).result();
     assert_eq!((&changed["max_deliveries"], &changed["order"]), (&9.into(), &"KEY".into()));
     assert_eq!(changed["lease_duration"], Value::Null, "the cluster decides");
     assert_eq!(billing("describe", &[]).json(), changed);

@@ -135,7 +135,7 @@ async fn settings_belong_to_the_group_and_a_worker_restores_them() {
     for (group, setting) in [
         ("default", "--unset order"),
         ("custom", "--order key"),
-        ("kafka", "--set hold_retention=false --set dead_letters=false"),
+        ("kafka", "--set hold_retention=false --set dead_letters=false --yes"),
     ] {
         run(&format!("queue create t -g {group} --route eu")).succeeded();
         let updated = run(&format!("queue update -g {group} {setting} -o json")).result();

@@ -128,7 +128,7 @@ const CASES: &[[&str; 4]] = &[
     [
         "apply $(undeclare) --prune",
         "flotilla quota set $ID.b --requests 1",
-        "delete 1 quota",
+        "delete 2 quotas",
         "flotilla quota list | grep $ID.b; ! flotilla quota list | grep $ID.a",
     ],
     ["group delete $(commit 0)", "true", "delete group", "! flotilla group describe $ID.c"],
