@@ -165,7 +165,9 @@ describe("three nodes with TLS and tokens", { concurrency: 3, skip }, () => {
     await assert.rejects(client.createTopic("wide", { replicationFactor: 5 }), { reason: "NOT_ENOUGH_REPLICAS" });
     assert.deepEqual(await client.createTopic("admin", { existOk: true }), created);
     const changes = { retentionMs: null, retentionBytes: null, dedupWindowMs: null, maxBatchBytes: 4096, labels: {} };
-    assert.deepEqual(await client.updateTopic("admin", changes), { ...created, ...changes, effects: [] });
+    const { effects, ...updated } = await client.updateTopic("admin", changes);
+    assert.deepEqual(updated, { ...created, ...changes });
+    assert.equal(effects.map(({ kind }) => kind).join(), "protection");
     assert.equal((await client.updateTopic("admin", { partitions: 2 })).partitions, 2);
     for (const cleanup of ["compact", "compact+delete", "delete"] as const) {
       assert.equal((await client.updateTopic("admin", { cleanup })).cleanup, cleanup);

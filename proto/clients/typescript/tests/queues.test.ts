@@ -113,7 +113,8 @@ describe("a queue", { skip }, () => {
     assert.equal((await client.cancelJobs("shared", { positions: addresses, dryRun: true })).cancelled, 3);
     await queue.purge();
     assert.deepEqual([await queue.depth(), (await client.queueDepth("audit")).depth], [0, 3]);
-    assert("shared" in (await queue.delete()).keptTopics);
+    // The receiver counts as a worker for a while after its last pull.
+    assert("shared" in (await queue.delete({ force: true })).keptTopics);
     assert.equal((await client.queueDepth("audit")).depth, 3);
     for (const call of ["overview", "depth", "pause", "resume", "purge", "delete"] as const) {
       await assert.rejects(queue[call](), { name: "NotFoundError" });

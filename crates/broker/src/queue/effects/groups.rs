@@ -54,7 +54,7 @@ impl QueueManager {
                     &topic,
                     losses.records,
                     Reach::Implied,
-                    " that are past their retention",
+                    " that its retention does not keep",
                 ));
                 counts.push(losses.jobs_of(group));
             }
