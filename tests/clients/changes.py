@@ -146,7 +146,7 @@ TABLE = [
     Row("lower retention", f"{LEDGER}; age 1", effects="protection $, !records $ 3", **LOWER_RETENTION),
     Row(
         "lower retention with a short max_retention_delay",
-        f"{QUEUE}; topic update $ --max-retention-delay 1s; age 2",
+        f"{QUEUE}; topic update $ --max-retention-delay 1s --yes; age 2",
         effects="protection $, !records $ 3, !!jobs $ 3",
         **LOWER_RETENTION,
     ),
