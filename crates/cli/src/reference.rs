@@ -227,7 +227,7 @@ fn overview(root: &Command, groups: &[&Command]) -> Vec<String> {
         "## Changes".to_owned(),
         "A command that changes a topic, queue, group, schedule, ACL or quota prints its effects: what it deletes, and the \
          protections that it ends. They are on stderr, or in JSON and YAML in the field `effects` of the first item, with \
-         [these fields](cli/topic.md#effect). `--dry-run` only prints them. Deletions of data, seeks, and changes with an \
+         [these fields](cli/topic.md#effect-fields). `--dry-run` only prints them. Deletions of data, seeks, and changes with an \
          effect beyond what they name prompt for confirmation. Without a terminal, they exit with 2 unless you pass `--yes`."
             .to_owned(),
         "## Exit codes".to_owned(),
