@@ -82,7 +82,9 @@ async fn an_update_keeps_concurrent_changes() {
     {
         updated.expect(200, text);
     }
-    admin.edit(&old, &[("retention", "8d")]).await.expect(409, "retention changed to \"30d\"");
+    admin.edit(&old, &[("retention", "40d")]).await.expect(409, "retention changed to \"30d\"");
+    // A lower value is refused by its dry run.
+    admin.edit(&old, &[("retention", "8d")]).await.expect(200, "Request refused retention changed to");
     admin.edit(&old, &[("max_batch_bytes", "12")]).await.expect(400, "expected 1KiB to 64MiB");
     admin.edit(&old, &[("labels", "a=1\na=2")]).await.expect(400, "a is specified more than once");
     fill(&mut admin, UPDATE, &[("labels", "")])
