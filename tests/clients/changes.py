@@ -248,7 +248,18 @@ TABLE = [
         "delete a queue with its own topics",
         f"{QUEUE}; reject",
         effects="queue $, jobs $ 2, topic $.$.dlq 1, dead_letters $.$.dlq 1, topic $ 3",
-        **DELETE_QUEUE | {"apply": "- it does not prune the dead-letter topics that the cluster created"},
+        **DELETE_QUEUE
+        | {
+            "apply": "- it does not prune the dead-letter topics that the cluster created",
+            "sqs": "- it keeps the dead letters, as in the next row",
+        },
+    ),
+    Row(
+        "delete a queue and keep its dead letters",
+        f"{QUEUE}; reject",
+        effects="queue $, jobs $ 2, topic $ 3",
+        **dict.fromkeys(("cli", "apply", "console"), "- it deletes them too, as in the previous row"),
+        sqs="DeleteQueue",
     ),
     Row(
         "delete a queue with an adopted topic",
