@@ -9,13 +9,13 @@ mod line_endings;
 mod scanner;
 #[cfg(test)]
 mod tests;
-mod transcode;
 
 pub use format::InputFormat;
 
-use crate::csv::{CsvReader, Row};
+use crate::csv::CsvReader;
 use crate::json::{self, ENCODED_MAX_BYTES, ValueInfo};
 use bytes::{Buf, Bytes, BytesMut};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use flotilla_client::{Record, TimedRecord};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::limits::RECORD_MAX_BYTES;
@@ -24,17 +24,13 @@ use format::Shape;
 use line_endings::LineEndings;
 use memchr::{memchr, memchr_iter};
 use scanner::{Frame, Scanner};
-use transcode::Utf16;
 
 /// An error may quote a field of any size.
 const ERROR_MAX_BYTES: usize = 400;
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
 const SPLIT_RECORD: &str = "split it into smaller records";
-const EMPTY_ROW: &str =
-    "skipping rows in which every cell is empty; use -f json for a record without a key and a value";
-const UNMARKED_UTF16: &str = "the input appears to be UTF-16 without a byte order mark; convert it with \
-                              `iconv -f UTF-16LE -t UTF-8`, or pass --raw to suppress this warning";
+const NUL_BYTE: &str = "a NUL byte is not text; save the input as UTF-8, or as UTF-16 with a byte order mark, or send \
+                        binary records with `flotilla produce --raw`";
 
 /// Invalid input.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +43,6 @@ pub struct InputError {
 }
 
 /// The parser of one input.
-#[derive(Debug)]
 pub struct Records {
     format: InputFormat,
     /// Maximum size of a decoded record.
@@ -58,23 +53,47 @@ pub struct Records {
     csv: CsvReader,
     endings: LineEndings,
     utf16: Option<Utf16>,
+    refuses_nul: bool,
     /// The line on which the current record starts, counted from 1.
     line: usize,
     next_line: usize,
     is_encoding_known: bool,
     /// What was removed from the input, until it is reported.
     removed: Option<&'static str>,
-    /// Each distinct warning with the line of its first occurrence.
-    warnings: Vec<(usize, &'static str)>,
-    reported_warnings: usize,
+    skips_blank_lines: bool,
     has_json_values: bool,
     value_info: ValueInfo,
 }
 
+/// An input in UTF-16, which is converted to UTF-8 as it is read.
+struct Utf16 {
+    /// `None` after the end of the input or an error.
+    decoder: Option<Decoder>,
+    /// Converted text that has not been parsed yet.
+    text: BytesMut,
+    is_malformed: bool,
+}
+
+impl Utf16 {
+    fn convert(&mut self, input: &[u8], last: bool) {
+        let Some(decoder) = &mut self.decoder else { return };
+        let capacity = decoder.max_utf8_buffer_length_without_replacement(input.len());
+        let mut text = String::with_capacity(capacity.expect("the input is in memory"));
+        let (result, _) = decoder.decode_to_string_without_replacement(input, &mut text, last);
+        self.text.extend_from_slice(text.as_bytes());
+        self.is_malformed = result != DecoderResult::InputEmpty;
+        if last || self.is_malformed {
+            self.decoder = None;
+        }
+    }
+}
+
 impl Records {
-    /// With `raw`, a byte order mark and the CR of CRLF are part of the records.
+    /// With `raw`, lines and the fields of a format string are arbitrary bytes, including a byte order mark, CR and NUL.
     pub fn new(format: InputFormat, raw: bool) -> Self {
+        let is_text = matches!(format.0, Shape::Json | Shape::Csv);
         Self {
+            refuses_nul: !raw && !is_text && !format.has_nul_delimiter(),
             record_max_bytes: RECORD_MAX_BYTES,
             max_bytes: encoded_limit(&format, RECORD_MAX_BYTES),
             format,
@@ -84,10 +103,9 @@ impl Records {
             utf16: None,
             line: 1,
             next_line: 1,
-            is_encoding_known: raw,
+            is_encoding_known: raw && !is_text,
             removed: None,
-            warnings: Vec::new(),
-            reported_warnings: 0,
+            skips_blank_lines: false,
             has_json_values: false,
             value_info: ValueInfo::default(),
         }
@@ -103,6 +121,17 @@ impl Records {
     /// have to be a string.
     pub fn expect_json_values(&mut self) {
         self.has_json_values = true;
+        self.skip_blank_lines();
+    }
+
+    /// Skips blank lines in the default format too.
+    pub fn skip_blank_lines(&mut self) {
+        self.skips_blank_lines = true;
+    }
+
+    /// Reads a blank value in CSV as a tombstone, instead of refusing it.
+    pub fn allow_blank_tombstones(&mut self) {
+        self.csv.allows_blank_tombstones = true;
     }
 
     /// Takes the next record from the front of `buffer`, or returns `None` if it is incomplete. Between calls, the caller
@@ -112,17 +141,27 @@ impl Records {
             if !last && matches!(buffer[..], [] | [0xef | 0xfe | 0xff] | [0xef, 0xbb]) {
                 return Ok(None);
             }
-            self.detect_encoding(buffer)?;
+            self.is_encoding_known = true;
+            if let Some((encoding, mark_len)) = Encoding::for_bom(buffer) {
+                buffer.advance(mark_len);
+                self.removed = Some("the byte order mark");
+                self.utf16 = (encoding != UTF_8).then(|| Utf16 {
+                    decoder: Some(encoding.new_decoder_without_bom_handling()),
+                    text: BytesMut::new(),
+                    is_malformed: false,
+                });
+            }
         }
         let Some(mut utf16) = self.utf16.take() else { return self.parse(buffer, last) };
-        utf16.convert(buffer);
-        let parsed = self.parse(&mut utf16.text, last && buffer.is_empty());
+        if last || !buffer.is_empty() {
+            utf16.convert(buffer, last);
+            buffer.clear();
+        }
+        let is_malformed = utf16.is_malformed;
+        let parsed = self.parse(&mut utf16.text, last && !is_malformed);
         self.utf16 = Some(utf16);
         match parsed {
-            // No character is longer than four bytes.
-            Ok(None) if buffer.len() >= 4 || (last && !buffer.is_empty()) => {
-                Err(self.invalid("invalid UTF-16: the file is damaged or truncated"))
-            }
+            Ok(None) if is_malformed => Err(self.invalid("invalid UTF-16: the file is damaged or truncated")),
             parsed => parsed,
         }
     }
@@ -140,35 +179,6 @@ impl Records {
     /// What was removed from the input. Returned once.
     pub fn take_removed(&mut self) -> Option<&'static str> {
         self.removed.take()
-    }
-
-    /// The next warning. Each is returned once per input.
-    pub fn take_warning(&mut self) -> Option<String> {
-        let (line, warning) = self.warnings.get(self.reported_warnings)?;
-        self.reported_warnings += 1;
-        Some(format!("line {line} of the input: {warning}"))
-    }
-
-    fn detect_encoding(&mut self, buffer: &mut BytesMut) -> Result<(), InputError> {
-        self.is_encoding_known = true;
-        self.utf16 = Utf16::detect(buffer);
-        if self.utf16.is_some() {
-            // In the other formats, the mark may be the start of a binary record.
-            if !matches!(self.format.0, Shape::Json | Shape::Csv) {
-                return Err(self.invalid(
-                    "the input is UTF-16 text: convert it with `iconv -f UTF-16 -t UTF-8`, or use --raw to send it unchanged",
-                ));
-            }
-            buffer.advance(2);
-        } else if buffer.starts_with(UTF8_MARK) {
-            buffer.advance(UTF8_MARK.len());
-            self.removed = Some("the byte order mark");
-        } else if matches!(buffer[..], [b' '..=b'~', 0, b'\t'..=b'~', 0, ..])
-            && !self.format.has_nul_delimiter()
-        {
-            self.warn(UNMARKED_UTF16);
-        }
-        Ok(())
     }
 
     fn parse(&mut self, buffer: &mut BytesMut, last: bool) -> Result<Option<TimedRecord>, InputError> {
@@ -208,10 +218,13 @@ impl Records {
     /// Returns `None` for a header row, and for a blank line unless it is a valid record.
     fn decode(&mut self, mut bytes: Bytes, frame: Frame) -> Result<Option<TimedRecord>, String> {
         let content = &bytes[..frame.len];
+        if self.refuses_nul && memchr(0, content).is_some() {
+            return Err(NUL_BYTE.to_owned());
+        }
         match &self.format.0 {
-            Shape::Lines if self.has_json_values && content.trim_ascii().is_empty() => Ok(None),
+            Shape::Lines if self.skips_blank_lines && content.trim_ascii().is_empty() => Ok(None),
             Shape::Lines => {
-                let len = self.endings.content_len(content, frame.terminator > 0);
+                let len = self.endings.content_len(content, frame.terminator > 0)?;
                 bytes.truncate(len);
                 Ok(Some(Record::new(bytes).into()))
             }
@@ -222,18 +235,12 @@ impl Records {
                 self.value_info = info;
                 Ok(Some(record))
             }
-            Shape::Csv => match self.csv.parse(content)? {
-                Row::Cells(cells) => {
-                    let (record, info) = self.csv.record(cells)?;
-                    self.value_info = info;
-                    Ok(Some(record))
-                }
-                Row::AllNull => {
-                    self.warn(EMPTY_ROW);
-                    Ok(None)
-                }
-                Row::Skipped => Ok(None),
-            },
+            Shape::Csv => {
+                let Some(cells) = self.csv.parse(content)? else { return Ok(None) };
+                let (record, info) = self.csv.record(cells)?;
+                self.value_info = info;
+                Ok(Some(record))
+            }
             Shape::Fields(fields) => {
                 let ends = &self.scanner.field_ends;
                 let decoded = match fields.get(ends.len()) {
@@ -251,15 +258,6 @@ impl Records {
                 Some(_) => "the byte order mark and the \\r of CRLF line endings",
                 None => "the \\r of CRLF line endings",
             });
-        }
-        if let Some(warning) = self.endings.warning.take() {
-            self.warn(warning);
-        }
-    }
-
-    fn warn(&mut self, warning: &'static str) {
-        if self.warnings.iter().all(|(_, known)| *known != warning) {
-            self.warnings.push((self.line, warning));
         }
     }
 

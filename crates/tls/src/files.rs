@@ -128,8 +128,8 @@ impl<'f> Pem<'f> {
             ));
         }
         let text = text::decode(&self.bytes).map_err(|why| self.unusable(why))?;
-        // Concatenation leaves byte order marks in the middle, and PowerShell's `>>` appends UTF-16.
-        let text = text.replace(['\u{feff}', '\0'], "");
+        // Concatenation leaves byte order marks in the middle.
+        let text = text.replace('\u{feff}', "");
         // Pasted lines are often indented.
         Ok(text.split('\n').flat_map(|line| [line.trim(), "\n"]).collect())
     }
@@ -145,12 +145,6 @@ impl<'f> Pem<'f> {
                 }
                 Err(_) => {}
             }
-        }
-        let is_utf16 = matches!(self.bytes.as_slice(), [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-        if is_utf16 && self.bytes.windows(10).any(|bytes| bytes == b"-----BEGIN") {
-            problems.push(
-                "a PEM block in UTF-8 follows UTF-16 text; convert the files before joining them".to_owned(),
-            );
         }
         (found, problems)
     }
@@ -297,11 +291,12 @@ mod tests {
             format!("{a}{}{b}", first.key.trim_end()),
             format!("{a}{}", b.replace("CERTIFICATE", "TRUSTED CERTIFICATE")),
             format!("{a}{}", b.replace("CERTIFICATE", "X509 CERTIFICATE")),
-            format!("{a}{}", b.chars().flat_map(|letter| [letter, '\0']).collect::<String>()),
         ] {
             let file = pem(Part::Authorities, text.clone());
             assert_eq!((file.certificates(), file.skipped()), (Ok(both.to_vec()), Vec::new()), "{text}");
         }
+        let mixed = format!("{a}{}", b.chars().flat_map(|letter| [letter, '\0']).collect::<String>());
+        assert!(pem(Part::Authorities, mixed).certificates().unwrap_err().why.contains("is not UTF-8 text"));
         let without_line = |line: usize| b.replace(&format!("{}\n", b.lines().nth(line).unwrap()), "");
         let (start, length) = (a.lines().count() + 1, b.lines().count());
         for (rest, line, why, loads) in [

@@ -31,61 +31,17 @@ pub fn lookalike_hint(line: &str) -> String {
 /// Decodes a text file: UTF-8 with or without a byte order mark, or UTF-16 with one, as PowerShell's `>`
 /// writes it. CRLF and CR line endings become LF. An error includes the line number and how to convert the file.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let text = to_utf8(bytes)?;
-    Ok(if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
-}
-
-fn to_utf8(bytes: &[u8]) -> Result<String, String> {
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(convert("the file is UTF-32", "UTF-32")),
-        [0xef, 0xbb, 0xbf, text @ ..] => utf8(text),
-        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-        // Latin letters in UTF-16 are valid UTF-8 with a zero beside each.
-        [1..=0xff, 0, 1..=0xff, 0, ..] => {
-            Err(convert("the file is UTF-16 without a byte order mark", "UTF-16LE"))
-        }
-        [0, 1..=0xff, 0, 1..=0xff, ..] => {
-            Err(convert("the file is UTF-16 without a byte order mark", "UTF-16BE"))
-        }
-        _ => utf8(bytes),
-    }
-}
-
-fn convert(what: &str, from: &str) -> String {
-    format!("{what}; convert it: iconv -f {from} -t UTF-8")
-}
-
-fn utf8(bytes: &[u8]) -> Result<String, String> {
-    let text = std::str::from_utf8(bytes).map_err(|error| {
-        let (before, rest) = bytes.split_at(error.valid_up_to());
-        let line = before.split(|byte| *byte == b'\n').count();
-        let byte = rest.first().copied().unwrap_or_default();
-        // Most often from an editor of an older Windows.
-        convert(&format!("line {line} has the byte {byte:#04x}, which is not UTF-8"), "WINDOWS-1252")
-    })?;
-    Ok(text.to_owned())
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(bytes.len());
-    let mut line = 1;
-    for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        let character = character.map_err(|half| {
-            format!(
-                "line {line} has an unpaired UTF-16 surrogate ({:#06x}): the file is damaged",
-                half.unpaired_surrogate()
-            )
-        })?;
-        line += usize::from(character == '\n');
-        text.push(character);
-    }
-    if rest.is_empty() {
-        Ok(text)
-    } else {
-        Err(format!("line {line} ends in an incomplete character: the file is truncated"))
-    }
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let Some(at) = text.find(|c: char| c == '\0' || (is_malformed && c == char::REPLACEMENT_CHARACTER))
+    else {
+        return Ok(text);
+    };
+    let line = 1 + text[..at].matches('\n').count();
+    Err(format!(
+        "line {line} is not {} text; save the file as UTF-8, or as UTF-16 with a byte order mark, or convert it with iconv",
+        encoding.name()
+    ))
 }
 
 #[cfg(test)]
@@ -124,16 +80,13 @@ mod tests {
     #[test]
     fn what_is_no_text_is_refused_with_its_line_and_what_to_do() {
         let cases: [(&[u8], &str); 7] = [
-            (
-                b"a\nb\nZ\xfcrich\n",
-                "line 3 has the byte 0xfc, which is not UTF-8; convert it: iconv -f WINDOWS-1252 -t UTF-8",
-            ),
-            (b"\xef\xbb\xbf\xe2\x82", "line 1 has the byte 0xe2"),
-            (b"\xff\xfea\0\n\0b", "line 2 ends in an incomplete character"),
-            (b"\xff\xfea\0\n\0\x00\xd8b\0", "line 2 has an unpaired UTF-16 surrogate (0xd800)"),
-            (b"a\0b\0", "iconv -f UTF-16LE -t UTF-8"),
-            (b"\0a\0b", "iconv -f UTF-16BE -t UTF-8"),
-            (b"\xff\xfe\0\0a\0\0\0", "iconv -f UTF-32 -t UTF-8"),
+            (b"a\nb\rZ\xfcrich\n", "line 3 is not UTF-8 text; save the file as UTF-8"),
+            (b"\xef\xbb\xbf\xe2\x82", "line 1 is not UTF-8 text"),
+            (b"\xff\xfea\0\n\0b", "line 2 is not UTF-16LE text"),
+            (b"\xff\xfea\0\n\0\x00\xd8b\0", "line 2 is not UTF-16LE text"),
+            (b"a\0b\0", "line 1 is not UTF-8 text"),
+            (b"\0a\0b", "line 1 is not UTF-8 text"),
+            (b"\xff\xfe\0\0a\0\0\0", "line 1 is not UTF-16LE text"),
         ];
         for (bytes, why) in cases {
             let error = decode(bytes).unwrap_err();

@@ -169,25 +169,25 @@ fn read_password() -> Result<String, Failed> {
     if stdin.is_terminal() {
         bytes = crate::secret_prompt::read("Password: ")?;
     } else {
-        // The excess is for a line break, and to detect a longer password.
-        stdin.lock().take(PASSWORD_MAX_BYTES as u64 + 6).read_to_end(&mut bytes)?;
+        // Enough to detect a longer password in UTF-16, with a byte order mark and a line break.
+        stdin.lock().take(2 * PASSWORD_MAX_BYTES as u64 + 8).read_to_end(&mut bytes)?;
     }
-    parse_password(&bytes)
-        .map(str::to_owned)
-        .map_err(|why| Failed::Input(format!("the password on stdin {why}")))
+    parse_password(&bytes).map_err(|why| Failed::Input(format!("the password on stdin {why}")))
 }
 
 /// An error never quotes the input.
-fn parse_password(input: &[u8]) -> Result<&str, String> {
-    let input = input.strip_prefix(b"\xef\xbb\xbf").unwrap_or(input);
-    let password = input.strip_suffix(b"\r\n").or_else(|| input.strip_suffix(b"\n")).unwrap_or(input);
+fn parse_password(input: &[u8]) -> Result<String, String> {
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(input);
+    let text: &str = &text;
+    let password = text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n')).unwrap_or(text);
     if password.len() > PASSWORD_MAX_BYTES {
-        return Err(format!("exceeds the limit of {PASSWORD_MAX_BYTES} bytes"));
-    }
-    match std::str::from_utf8(password) {
-        Ok("") => Err("is empty".to_owned()),
-        Ok(text) if !text.contains('\0') => Ok(text),
-        _ => Err("is not UTF-8 text".to_owned()),
+        Err(format!("exceeds the limit of {PASSWORD_MAX_BYTES} bytes"))
+    } else if is_malformed || password.contains('\0') {
+        Err(format!("is not {} text", encoding.name()))
+    } else if password.is_empty() {
+        Err("is empty".to_owned())
+    } else {
+        Ok(password.to_owned())
     }
 }
 
@@ -203,8 +203,9 @@ mod tests {
             ("\u{feff}secret\r\n", "secret"),
             (" s\u{e9}cret \n\n", " s\u{e9}cret \n"),
         ] {
-            assert_eq!(parse_password(input.as_bytes()), Ok(expected));
+            assert_eq!(parse_password(input.as_bytes()).as_deref(), Ok(expected));
         }
+        assert_eq!(parse_password(b"\xff\xfes\0\r\0\n\0").as_deref(), Ok("s"));
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub(super) fn decode(
         let mut bytes = whole.slice(from..to);
         from = to + field.end.len();
         if field.end == b"\n" {
-            bytes.truncate(endings.content_len(&bytes, to < whole.len()));
+            bytes.truncate(endings.content_len(&bytes, to < whole.len())?);
         }
         let content = match field.style {
             Style::Plain | Style::Ms | Style::Rfc3339 => Some(bytes.clone()),

@@ -110,21 +110,26 @@ fn text_from_windows_reads_like_any_other() {
     let saved = b"\xef\xbb\xbfa\r\n\r\nb\r\n";
     assert_eq!(values(false, "%v\\n", saved), [&b"a"[..], b"", b"b"]);
     assert_eq!(values(true, "%v\\n", saved), [&b"\xef\xbb\xbfa\r"[..], b"\r", b"b\r"]);
-    assert_eq!(values(false, "%v\\n", b"a\nb\r\n"), [&b"a"[..], b"b\r"], "the first line decides");
-    assert_eq!(values(false, "%v\\n", b"10%\r20%\r"), [&b"10%\r20%\r"[..]], "no line ends there");
+    assert_eq!(values(true, "%v\\n", b"a\0\n10%\r20%\r"), [&b"a\0"[..], b"10%\r20%\r"]);
+    assert_eq!(values(true, "csv", b"\xef\xbb\xbfvalue\r\na\r\n"), [b"a"]);
     assert_eq!(values(false, "%k,%v\\n", b"k,a\r\nk,b\r"), [&b"a"[..], b"b"]);
     let mut records = Records::new(InputFormat::default(), false);
     let mut buffer = BytesMut::from(&b"\xef\xbb"[..]);
     assert!(records.next(&mut buffer, false).unwrap().is_none(), "the mark is not all there");
-    let utf16 = read_bytes(Records::new(InputFormat::default(), false), b"\xff\xfea\0\n\0");
-    assert!(utf16.unwrap_err().contains("iconv"));
+    assert_eq!(values(false, "%v\\n", b"\xff\xfea\0\n\0"), [b"a"]);
+}
+
+#[test]
+fn blank_lines_can_be_skipped() {
+    let mut records = Records::new(InputFormat::default(), false);
+    records.skip_blank_lines();
+    assert_eq!(read_bytes(records, b"\r\na\r\n \r\n\r\n").unwrap(), [Record::new("a")]);
 }
 
 /// The result of parsing an input in reads of a fixed size.
 struct Parsed {
     values: Vec<String>,
     error: String,
-    warnings: Vec<String>,
     consumed: usize,
     scanned: usize,
 }
@@ -141,8 +146,7 @@ fn parse(format: &str, input: &[u8], read_bytes: usize) -> Parsed {
         Ok::<(), InputError>(())
     });
     let error = result.err().map(|error| error.to_string()).unwrap_or_default();
-    let warnings = std::iter::from_fn(|| records.take_warning()).collect();
-    Parsed { values, error, warnings, consumed, scanned: records.scanner.scanned }
+    Parsed { values, error, consumed, scanned: records.scanner.scanned }
 }
 
 #[test]
@@ -229,13 +233,14 @@ fn every_format_reads_files_as_they_are_saved() {
         let is_text = matches!(format, "json" | "csv");
         for (variant, bytes) in saved_variants(text) {
             for read_bytes in [1, 2, 3, 4_096] {
-                let Parsed { values, error, warnings, .. } = parse(format, &bytes, read_bytes);
-                let case = format!("{text:?}, {variant}, reads of {read_bytes}: {error} {warnings:?}");
+                let Parsed { values, error, .. } = parse(format, &bytes, read_bytes);
+                let case = format!("{text:?}, {variant}, reads of {read_bytes}: {error}");
                 match variant {
-                    "UTF-16LE" | "UTF-16BE" if !is_text => assert!(error.contains("iconv"), "{case}"),
-                    "CR" if !is_text => assert!(warnings[0].contains("a CR without LF"), "{case}"),
+                    "CR" if !is_text => {
+                        assert!(values.is_empty() && error.contains("a CR without LF"), "{case}")
+                    }
                     "blank lines" if format == "%v\\n" => assert_eq!(values, ["", "a", "🚢", "", " "]),
-                    _ => assert!(values == ["a", "🚢"] && error.is_empty() && warnings.is_empty(), "{case}"),
+                    _ => assert!(values == ["a", "🚢"] && error.is_empty(), "{case}"),
                 }
             }
         }
@@ -243,11 +248,17 @@ fn every_format_reads_files_as_they_are_saved() {
 }
 
 #[test]
-fn ambiguous_input_is_reported_once_with_its_line() {
-    let cases: [(&str, &[u8], &[&str], &str); 9] = [
-        ("%v\\n", b"a\rb\r", &["a\rb\r"], "line 1 of the input: a CR without LF"),
-        ("%v\\n", b"a\nb\r\nc\r\n", &["a", "b\r", "c\r"], "line 2 of the input: the line endings are mixed"),
-        ("csv", b"key,value\n,\nk,a\n,\n", &["a"], "line 2 of the input: skipping rows"),
+fn ambiguous_input_is_refused_with_its_line() {
+    let cases: [(&str, &[u8], &[&str], &str); 15] = [
+        ("%v\\n", b"a\rb\r", &[], "line 1 of the input: a CR without LF"),
+        ("%v\\n", b"a\nb\r\nc\r\n", &["a"], "line 2 of the input: the line ends in CRLF"),
+        ("%v\\n", b"a\0\n\0b\0\n\0", &[], "line 1 of the input: a NUL byte"),
+        ("%k:%v;", b"\0k\0:\0a\0;", &[], "line 1 of the input: a NUL byte"),
+        ("%v\\n", b"\xff\xfea\0\n\0b", &["a"], "line 2 of the input: invalid UTF-16"),
+        ("csv", b"key,value\n,\nk,a\n,\n", &["a"], ""),
+        ("csv", b"key,value\nk,a\nk,\n", &["a"], "line 3 of the input: the value is blank"),
+        ("csv", b"key, value\nk,a\nk, b\n", &["a"], "line 3 of the input: cell 2 and the header row"),
+        ("csv", b"key,value\nk, a\n", &[" a"], ""),
         ("csv", b"value,\ra,\rb,c\r", &["a"], "line 3 of the input: cell 2 has no name"),
         ("json", b"\xff\xfe\n\0\0\xd8a\0", &[], "line 2 of the input: invalid UTF-16"),
         ("json", b"{\"value\":\"a\"\r,\"headers\":{}\r}\n", &["a"], ""),
@@ -258,7 +269,7 @@ fn ambiguous_input_is_reported_once_with_its_line() {
     for (format, input, values, expected) in cases {
         for read_bytes in [1, 4_096] {
             let parsed = parse(format, input, read_bytes);
-            let message = parsed.warnings.concat() + &parsed.error;
+            let message = parsed.error;
             assert_eq!(parsed.values, values, "{format}: {message}");
             assert!(message.starts_with(expected), "{format}: {message}");
             assert_eq!(
@@ -268,13 +279,21 @@ fn ambiguous_input_is_reported_once_with_its_line() {
             );
         }
     }
-    assert!(parse("%v\\n", b"a\0b\0", 4).warnings[0].contains("UTF-16 without a byte order mark"));
 }
 
 #[test]
 fn csv_quotes_line_endings_and_null_are_parsed() {
     let input = "value,key\r\n\"a,\"\"b\"\"\r\né\",\r\n\r\n\"\",k\n,\"k\"";
     let expected = [Record::new("a,\"b\"\r\né"), Record::new("").key("k"), Record::tombstone("k")];
+    let mut records = Records::new(InputFormat::parse("csv").unwrap(), false);
+    records.allow_blank_tombstones();
+    assert_eq!(read_bytes(records, input.as_bytes()).unwrap(), expected);
+}
+
+#[test]
+fn the_encoding_column_gives_a_blank_value_its_meaning() {
+    let input = "key,value,value_encoding\na,,tombstone\nb,\"\",tombstone\nc,,utf-8\n";
+    let expected = [Record::tombstone("a"), Record::tombstone("b"), Record::new("").key("c")];
     assert_eq!(read("csv", input).unwrap(), expected);
 }
 
@@ -287,6 +306,7 @@ fn invalid_csv_is_rejected_with_its_cause() {
         ("key,value\nk\n", "the row has 1 cells, but the header has 2"),
         ("value\n\"open\n", "no closing quote"),
         ("value\n\"a\"b\n", "expected ','"),
+        ("value,value_encoding\nv,tombstone\n", "expected utf-8 or base64"),
         ("value,headers\nv,a=1\n", "headers is not valid JSON"),
         ("value,expire_at_ms\nv,soon\n", "expire_at_ms \"soon\" is not Unix milliseconds"),
     ] {

@@ -22,7 +22,7 @@ pub struct Arguments {
     /// Queue name
     #[arg(add = crate::completion::queue_groups())]
     name: String,
-    /// Value of each job [default: each line of stdin]
+    /// Value of each job [default: each line of stdin that is not blank]
     #[arg(value_name = "VALUE", allow_negative_numbers = true)]
     values: Vec<String>,
     /// Key of the jobs. Jobs with the same key are in the same partition

@@ -3,25 +3,25 @@
 use super::error::invalid;
 use crate::web::error::Error;
 use serde::de::DeserializeOwned;
+use std::borrow::Cow;
 
-/// Editors on Windows start a file with a byte order mark.
-pub(super) fn without_mark(body: &[u8]) -> &[u8] {
-    body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)
+/// Accepts UTF-8, and UTF-16 with a byte order mark. Line endings are kept, because values are stored as they are sent.
+pub(super) fn decode(body: &[u8]) -> Result<Cow<'_, str>, Error> {
+    match encoding_rs::UTF_8.decode(body) {
+        (text, _, false) => Ok(text),
+        (_, encoding, true) => {
+            Err(invalid(format!("the body is not {} text, expected uncompressed JSON", encoding.name())))
+        }
+    }
 }
 
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
-    let body = without_mark(body);
-    if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
-        return Err(invalid("the body is encoded in UTF-16, expected UTF-8"));
-    }
-    if body.starts_with(b"\x1f\x8b") {
-        return Err(invalid("the body is compressed with gzip, expected plain JSON"));
-    }
+    let body = decode(body)?;
     // serde would read the fields of a struct from an array.
-    if !body.trim_ascii_start().starts_with(b"{") {
+    if !body.trim_ascii_start().starts_with('{') {
         return Err(invalid("the body is not a JSON object; GET /v1/openapi.json describes it"));
     }
-    serde_json::from_slice(body).map_err(|error| {
+    serde_json::from_str(&body).map_err(|error| {
         invalid(if error.is_data() {
             format!("invalid body: {error}")
         } else {
