@@ -1,9 +1,9 @@
 //! Records as CSV (RFC 4180), in both directions. [`flotilla_export::csv`] defines the format.
 
-use crate::warnings::warn;
 use crate::{escape, json};
 use flotilla_client::{ConsumedRecord, TimedRecord};
-use flotilla_export::csv::{COLUMNS, ENCODED_COLUMNS, Layout, decode_id};
+use flotilla_export::csv::{COLUMNS, ENCODED_COLUMNS, Layout, TOMBSTONE, decode_id};
+use flotilla_export::json::DECODED;
 use serde_json::{Map, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -19,58 +19,23 @@ type Cell = Option<String>;
 #[derive(Debug)]
 pub(crate) struct CsvWriter {
     needs_header: AtomicBool,
-    has_schema_column: AtomicBool,
-    has_warned: AtomicBool,
     /// A job reads the output: each record has its own header row, and unsafe text is not encoded.
     is_job_input: bool,
 }
 
 impl CsvWriter {
     pub(crate) fn new(is_job_input: bool) -> Self {
-        Self {
-            needs_header: AtomicBool::new(true),
-            has_schema_column: AtomicBool::new(false),
-            has_warned: AtomicBool::new(false),
-            is_job_input,
-        }
+        Self { needs_header: AtomicBool::new(true), is_job_input }
     }
 
-    /// Whether the next record is preceded by a header row.
-    pub(crate) fn needs_header(&self) -> bool {
-        self.needs_header.load(Ordering::Relaxed)
-    }
-
-    /// Must be called before the header row is written.
-    pub(crate) fn add_schema_column(&self) {
-        self.has_schema_column.store(true, Ordering::Relaxed);
-    }
-
-    /// Appends a record to `out`, after the header row if that is due.
-    pub(crate) fn write(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
-        let has_schema_column = self.has_schema_column.load(Ordering::Relaxed);
-        if !has_schema_column
-            && record.schema_id().is_some()
-            && !self.has_warned.swap(true, Ordering::Relaxed)
-        {
-            warn(
-                "schema ids are omitted, because the header row has no column for them; use --decode or JSON output",
-            );
-        }
-        let layout = Layout { has_schema_column, encodes_unsafe_text: !self.is_job_input };
+    /// Appends a record to `out`, after the header row if that is due. `decoded` is its value as JSON.
+    pub(crate) fn write(&self, record: &ConsumedRecord, decoded: Option<&str>, out: &mut Vec<u8>) {
+        let layout = Layout { encodes_unsafe_text: !self.is_job_input };
         if self.needs_header.swap(self.is_job_input, Ordering::Relaxed) {
             layout.write_header(out);
         }
-        layout.write(&json::fields_of(record), out);
+        layout.write(&json::fields_of(record), decoded, out);
     }
-}
-
-/// A row of the input.
-pub(crate) enum Row {
-    Cells(Vec<Cell>),
-    /// Only separators, as a spreadsheet saves an empty row.
-    AllNull,
-    /// The header row or a blank line.
-    Skipped,
 }
 
 /// Parses rows into records.
@@ -79,6 +44,10 @@ pub(crate) struct CsvReader {
     /// Empty until the header row has been read.
     columns: Vec<String>,
     separator: Option<u8>,
+    /// Whether a column name has surrounding spaces, so that those of other cells may be padding too.
+    is_header_padded: bool,
+    /// Whether a blank value without an encoding is a tombstone. Otherwise, it is refused.
+    pub(crate) allows_blank_tombstones: bool,
 }
 
 impl CsvReader {
@@ -87,23 +56,25 @@ impl CsvReader {
         self.separator.as_ref().map_or(SEPARATORS, std::slice::from_ref)
     }
 
-    /// Parses a complete row without its line ending.
-    pub(crate) fn parse(&mut self, row: &[u8]) -> Result<Row, String> {
+    /// Parses a complete row without its line ending. Returns `None` for the header row and for an empty row.
+    pub(crate) fn parse(&mut self, row: &[u8]) -> Result<Option<Vec<Cell>>, String> {
         let separator = self.separator.or_else(|| row.iter().copied().find(|byte| SEPARATORS.contains(byte)));
         let separator = separator.unwrap_or(b',');
         let cells = parse_row(row, separator)?;
-        let is_null = cells.iter().all(Option::is_none);
-        if row.is_empty() || (cells.len() != self.columns.len() && row.trim_ascii().is_empty()) {
-            return Ok(Row::Skipped);
+        if cells.iter().all(Option::is_none)
+            || (cells.len() != self.columns.len() && row.trim_ascii().is_empty())
+        {
+            return Ok(None);
         }
         if !self.columns.is_empty() {
-            return Ok(if is_null { Row::AllNull } else { Row::Cells(cells) });
+            return Ok(Some(cells));
         }
-        if !is_null && !is_separator_hint(row) {
+        if !is_separator_hint(row) {
+            self.is_header_padded = cells.iter().flatten().any(|name| is_padded(name));
             self.columns = parse_header(cells)?;
             self.separator = Some(separator);
         }
-        Ok(Row::Skipped)
+        Ok(None)
     }
 
     pub(crate) fn record(&self, cells: Vec<Cell>) -> Result<(TimedRecord, json::ValueInfo), String> {
@@ -112,6 +83,15 @@ impl CsvReader {
                 "the row has {} cells, but the header has {}",
                 cells.len(),
                 self.columns.len()
+            ));
+        }
+        if self.is_header_padded
+            && let Some(index) = cells.iter().position(|cell| cell.as_deref().is_some_and(is_padded))
+        {
+            return Err(format!(
+                "cell {} and the header row have surrounding spaces; remove them from both, or only from the header \
+                 row if they are part of the cell",
+                index + 1
             ));
         }
         let mut fields = Map::new();
@@ -147,7 +127,33 @@ impl CsvReader {
                 text.remove(0);
             }
         }
-        json::from_fields(fields)
+        self.resolve_blank_value(&mut fields)?;
+        let decoded =
+            fields.remove(DECODED).and_then(|cell| cell.as_str().map(|text| text.as_bytes().to_vec()));
+        json::from_fields(fields).map(|(record, info)| (record, json::ValueInfo { decoded, ..info }))
+    }
+
+    /// A tombstone deletes its key, so a cell that was left blank must not become one by default.
+    fn resolve_blank_value(&self, fields: &mut Map<String, Value>) -> Result<(), String> {
+        let is_blank = fields.get("value").is_some_and(Value::is_null);
+        let is_empty = fields.get("value").and_then(Value::as_str) == Some("");
+        match fields.get("value_encoding").and_then(Value::as_str) {
+            Some(TOMBSTONE) if is_blank || is_empty => {
+                fields.remove("value_encoding");
+                fields.insert("value".to_owned(), Value::Null);
+            }
+            Some(_) if is_blank => {
+                fields.insert("value".to_owned(), "".into());
+            }
+            None if is_blank && !self.allows_blank_tombstones => {
+                return Err(format!(
+                    "the value is blank; for a tombstone, pass --tombstone or set the column value_encoding to \
+                     {TOMBSTONE}; for an empty value, write \"\" or set it to utf-8"
+                ));
+            }
+            _ => {}
+        }
+        Ok(())
     }
 }
 
@@ -156,8 +162,11 @@ pub(crate) fn is_separator_hint(line: &[u8]) -> bool {
     matches!(line.strip_prefix(b"sep="), Some([_]))
 }
 
+fn is_padded(text: &str) -> bool {
+    text.trim() != text
+}
+
 fn parse_header(cells: Vec<Cell>) -> Result<Vec<String>, String> {
-    let is_padded = cells.iter().flatten().any(|name| name.trim() != name);
     let columns: Vec<String> =
         cells.into_iter().map(|cell| cell.unwrap_or_default().trim().to_ascii_lowercase()).collect();
     for (index, column) in columns.iter().enumerate().filter(|(_, column)| !column.is_empty()) {
@@ -171,9 +180,6 @@ fn parse_header(cells: Vec<Cell>) -> Result<Vec<String>, String> {
         if columns[..index].contains(column) {
             return Err(format!("the header row has the column {column} twice"));
         }
-    }
-    if is_padded {
-        warn("the header row has spaces around a name; in the other rows, such spaces are part of the cell");
     }
     Ok(columns)
 }

@@ -13,6 +13,7 @@ use crate::exit::Failed;
 use crate::input::{InputFormat, Records};
 use crate::output::{Output, Printer};
 use crate::progress::Progress;
+use crate::schema::copies::CopyCheck;
 use crate::schema::encoder::Encoder;
 use crate::send_target::SendTarget;
 use crate::session::Session;
@@ -65,8 +66,14 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
 /// Produces jobs, and prints the address of each.
 pub(crate) async fn send_jobs(session: &Session, client: &Client, jobs: Jobs) -> Result<(), Failed> {
     let Jobs { topic, values, key, headers, delay, expire_after } = jobs;
-    let arguments =
-        Arguments { key, headers, deliver_after: delay, expire_after, ..Arguments::of_topic(&topic) };
+    let arguments = Arguments {
+        key,
+        headers,
+        deliver_after: delay,
+        expire_after,
+        skips_blank_lines: true,
+        ..Arguments::of_topic(&topic)
+    };
     let input = if values.is_empty() {
         (Source::open(&arguments).await?, InputFormat::default())
     } else {
@@ -112,9 +119,16 @@ async fn produce(
     if encoder.is_some() && !is_raw && !keeps_blank_lines {
         records.expect_json_values();
     }
+    if arguments.skips_blank_lines {
+        records.skip_blank_lines();
+    }
+    if arguments.tombstone {
+        records.allow_blank_tombstones();
+    }
     warnings::of_batch_limits(&options);
     arguments.ineffective_options().iter().for_each(|warning| warn(warning));
     let mut sending = Sending {
+        copy_check: (!is_raw).then(|| CopyCheck::new(admin.clone())),
         times_check: Some(admin),
         clock: Arc::clone(&session.clock),
         partition: arguments.partition.map(PartitionId),
@@ -135,11 +149,13 @@ async fn produce(
         None => sending.all(&client.producer(options)).await,
     };
     let summary = sending.deliveries.stored();
-    if sending.arguments.tombstone && sending.arguments.key.is_some() && ended.is_ok() && summary.records == 0
+    if sending.arguments.tombstone
+        && sending.arguments.key.is_some()
+        && ended.is_ok()
+        && sending.progress.records == 0
     {
-        warn(
-            "the input is empty, so no tombstone was produced; pipe in an empty line, for example from `echo`",
-        );
+        let message = "the input is empty, so no tombstone was produced; pipe in an empty line, for example from `echo`";
+        return Err(Failed::Input(message.to_owned()));
     }
     let detail = match &ended {
         Ok(()) => summary.detail(),
@@ -220,6 +236,8 @@ struct Sending {
     source: Source,
     records: Records,
     encoder: Option<Encoder>,
+    /// `None` for raw values.
+    copy_check: Option<CopyCheck>,
     /// Whether parsing stopped at a record that exceeds a size limit.
     is_record_too_large: bool,
     partition: Option<PartitionId>,
@@ -373,9 +391,6 @@ impl Sending {
         {
             eprintln!("removing {what} from the input; use --raw to keep the input unchanged");
         }
-        while let Some(warning) = self.records.take_warning() {
-            warn(&warning);
-        }
         next.map_err(|error| {
             self.is_record_too_large = error.is_too_large;
             Failed::Input(error.to_string())
@@ -394,6 +409,15 @@ impl Sending {
             record.value.take_if(|value| value.is_empty());
         }
         let info = self.records.take_value_info();
+        if info.decoded.is_some()
+            && let Some(check) = &mut self.copy_check
+            && self.encoder.as_ref().is_none_or(|encoder| encoder.keeps(&record, &info))
+        {
+            let latest = self.encoder.as_ref().and_then(Encoder::codec);
+            if let Some(cause) = check.mismatch(&record, &info, latest).await? {
+                return Err(Failed::Input(self.records.invalid(&cause).to_string()));
+            }
+        }
         let schema_id = match &self.encoder {
             Some(encoder) => encoder
                 .encode(&mut record, info)

@@ -167,12 +167,7 @@ impl Writer {
                 self.decoder.prepare_key(admin, record).await?;
                 self.decoder.prepare(admin, record).await
             }
-            Layout::Csv(csv) => {
-                if csv.needs_header() && self.decoder.has_schema(admin, record).await? {
-                    csv.add_schema_column();
-                }
-                Ok(())
-            }
+            Layout::Csv(_) => self.decoder.prepare(admin, record).await,
         }
     }
 
@@ -203,7 +198,7 @@ impl Writer {
                 let print = if is_terminal { Format::print_escaped } else { Format::print };
                 print(format, decoded.as_ref().unwrap_or(record), out);
             }
-            Layout::Csv(csv) => csv.write(record, out),
+            Layout::Csv(csv) => csv.write(record, self.decoder.decode(record).as_deref(), out),
             Layout::Json => {
                 let mut line = to_json(record);
                 for (name, value) in fields {

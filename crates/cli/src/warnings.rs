@@ -21,7 +21,7 @@ pub(crate) fn warn_all(messages: impl IntoIterator<Item = String>) {
 }
 
 /// Whether the cluster could not respond, as opposed to a resource that is missing or hidden from the caller.
-fn is_transient(error: &Error) -> bool {
+pub(crate) fn is_transient(error: &Error) -> bool {
     error.class() != Class::Fatal && error.reason() != Some(Reason::UnknownTopicOrPartition)
 }
 

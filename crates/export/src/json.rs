@@ -111,10 +111,42 @@ pub fn append_decoded(line: &mut String, document: &str) -> bool {
     let fits = line.len() + DECODED.len() + document.len() + 4 < ENCODED_MAX_BYTES;
     if fits {
         line.pop();
-        // Valid JSON has line breaks only between tokens.
-        line.push_str(&format!(",\"{DECODED}\":{}}}", document.replace(['\n', '\r', '\t'], " ")));
+        line.push_str(&format!(",\"{DECODED}\":{}}}", one_line(document)));
     }
     fits
+}
+
+/// Valid JSON has line breaks and tabs only between tokens.
+pub(crate) fn one_line(document: &str) -> String {
+    document.trim_ascii().replace(['\n', '\r', '\t'], " ")
+}
+
+/// Whether the field [`DECODED`] has the content of the document `actual`, possibly after other programs have rewritten it.
+pub fn is_same_document(actual: &str, decoded: &[u8]) -> bool {
+    one_line(actual).as_bytes() == decoded
+        || serde_json::from_str::<Value>(actual)
+            .ok()
+            .zip(serde_json::from_slice::<Value>(decoded).ok())
+            .is_some_and(|(actual, decoded)| is_equivalent(&actual, &decoded))
+}
+
+fn is_equivalent(actual: &Value, decoded: &Value) -> bool {
+    // Many JSON libraries round every number to a 64-bit float.
+    let is_near = |a: Option<f64>, b: Option<f64>| {
+        a.zip(b).is_some_and(|(a, b)| (a - b).abs() <= a.abs() * 2.0 * f64::EPSILON)
+    };
+    match (actual, decoded) {
+        (Value::Number(a), Value::Number(b)) => is_near(a.as_f64(), b.as_f64()),
+        // A dead letter has a long decimal as a string.
+        (Value::Number(a), Value::String(b)) => is_near(a.as_f64(), b.parse().ok()),
+        (Value::Array(a), Value::Array(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_equivalent(a, b))
+        }
+        (Value::Object(a), Value::Object(b)) => {
+            a.len() == b.len() && a.iter().all(|(name, a)| b.get(name).is_some_and(|b| is_equivalent(a, b)))
+        }
+        _ => actual == decoded,
+    }
 }
 
 /// Whether the text is one JSON document. It builds no values, so numbers of any size are valid.

@@ -45,14 +45,19 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("=T(\"a\",1)", "=T(\"a\",1)", "\"'=T(\"\"a\"\",1)\""),
     ("  =1", "  =1", "'  =1"),
     ("\u{feff}\u{3000}=1", "\u{feff}\u{3000}=1", "'\u{feff}\u{3000}=1"),
-    ("\t=1", "�=1", "\"'\t=1\""),
+    ("\t=1", "�=1", "\"'\t'=1\""),
     ("\r=1", "�=1", "'�=1"),
-    ("\n=1", "�=1", "\"'\n=1\""),
+    ("\n=1", "�=1", "\"'\n'=1\""),
     ("＝1", "＝1", "'＝1"),
     ("＋1", "＋1", "'＋1"),
     ("－1", "－1", "'－1"),
     ("＠A", "＠A", "'＠A"),
-    ("a;=1", "a;=1", "\"a;=1\""),
+    ("a;=1", "a;=1", "\"a;'=1\""),
+    ("x;=1+1;y", "x;=1+1;y", "\"x;'=1+1;y\""),
+    ("a; \"@b\"", "a; \"@b\"", "\"a;' \"\"@b\"\"\""),
+    ("a;-", "a;-", "\"a;'-\""),
+    ("a;-5;b=1", "a;-5;b=1", "\"a;-5;b=1\""),
+    ("a\n+b", "a�+b", "\"a\n'+b\""),
     ("'=1", "'=1", "'=1"),
     ("-5", "-5", "-5"),
     ("-1.5e-3", "-1.5e-3", "-1.5e-3"),
@@ -157,7 +162,11 @@ fn read(format: &str, printed: &str) -> TimedRecord {
 fn check_record(text: &str) {
     let record = record(text);
     assert_harmless(&print("%k %v %h %i %h{hex} %h{base64}", Destination::Terminal, &record));
-    assert_harmless(&print("csv", Destination::Pipe, &record));
+    let csv = print("csv", Destination::Pipe, &record);
+    assert_harmless(&csv);
+    for cell in csv.split([';', '\t', '\n']) {
+        assert!(!cell.trim_start_matches([' ', '"']).starts_with(['=', '+', '@']), "{csv}");
+    }
     for destination in [Destination::Pipe, Destination::Job] {
         assert_eq!(print("%k=%v=%h=%i", destination, &record), [text; 5].join("="));
     }

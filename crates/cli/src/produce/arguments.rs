@@ -22,7 +22,8 @@ The formats json and csv read the output of `flotilla consume --output jsonl` an
 of each record.
 
 If the topic has a schema subject, values are JSON and are converted to its latest version. Values that already have a \
-schema id, copies of records, and values in %v{hex} or %v{base64}, are not converted.
+schema id, copies of records, and values in %v{hex} or %v{base64}, are not converted. A copy is refused if its value does not decode \
+to its field decoded.
 
 Examples:
   echo hello | flotilla produce orders
@@ -45,7 +46,7 @@ pub struct Arguments {
     #[arg(short = 'f', long, value_name = "FORMAT", allow_hyphen_values = true)]
     pub(super) format: Option<String>,
     /// Keep the input bytes unchanged. By default, a leading byte order mark and the \r of CRLF line endings are
-    /// removed, and values are converted from JSON if the topic has a schema
+    /// removed, a line with another \r or a NUL byte is refused, and values are converted from JSON if the topic has a schema
     #[arg(long)]
     pub(super) raw: bool,
     /// Key to set on every record
@@ -64,7 +65,7 @@ pub struct Arguments {
     /// Hash function that maps keys to partitions
     #[arg(long, value_enum, ignore_case = true, default_value_t, value_name = "HASH")]
     pub(super) partitioner: PartitionerName,
-    /// Produce empty values as tombstones (null values)
+    /// Produce empty values and blank CSV values as tombstones (null values)
     #[arg(long)]
     pub(super) tombstone: bool,
     /// Compression codec for batches
@@ -98,6 +99,9 @@ pub struct Arguments {
     /// Print the partition and offset of each record, tab-separated and in input order
     #[arg(long)]
     pub(super) print_deliveries: bool,
+    /// Set by `flotilla queue send`
+    #[arg(skip)]
+    pub(super) skips_blank_lines: bool,
     #[command(flatten)]
     pub output: OutputArgument,
     #[command(flatten)]

@@ -1,5 +1,6 @@
 //! Values on their way from the input of `produce` to the output of `consume`, and back.
 
+use super::copies::decodes_to;
 use super::decoder::{DecodeOptions, Decoder};
 use super::encoder::{EncodeOptions, Encoder};
 use crate::input::{InputFormat, Records};
@@ -91,6 +92,10 @@ fn every_format_converts_in_both_directions_and_reports_the_path() {
         let line = consume(schema, "json", expected.clone());
         assert!(line.ends_with(",\"decoded\":{\"id\":1}}\n"), "{line}");
         assert_eq!(produce(schema, "-f json", &line).unwrap(), expected);
+        let rows = consume(schema, "csv", expected.clone());
+        assert!(rows.ends_with(",\"{\"\"id\"\":1}\"\n"), "{rows}");
+        assert_eq!(produce(schema, "-f csv", &rows).unwrap(), expected);
+        assert_eq!(produce(schema, &format!("-f csv --schema a {flags}"), &rows).unwrap(), expected);
         assert!(produce(schema, flags, r#"{"id":"x"}"#).unwrap_err().contains("a@1: $.id: "));
     }
 }
@@ -139,6 +144,31 @@ fn a_copy_keeps_what_json_cannot_represent() {
         assert_eq!(produce(schema, "-f json", &consume(schema, "json", record.clone())).unwrap(), record);
     }
     assert_eq!(consume(AVRO, "%V %v{hex}", stored(b"\x02", Some(7))), "1 02");
+}
+
+#[test]
+fn a_copy_matches_its_decoded_field_in_every_notation_and_no_other_content() {
+    const PAIR: Definition = (Format::Protobuf, "syntax = 'proto3'; message A { int32 a = 1; int32 b = 2; }");
+    const DATE: Definition = (Format::Avro, r#"{"type":"int","logicalType":"date"}"#);
+    let cases: [(Definition, &[u8], &str, bool); 9] = [
+        (PAIR, b"\x08\x01\x10\x02", r#"{"a":1,"b":2}"#, true),
+        (PAIR, b"\x08\x01\x10\x02", r#"{ "b": 2.0, "a": 1 }"#, true),
+        (PAIR, b"\x08\x01\x10\x02", r#"{"b":1,"a":2}"#, false),
+        (PAIR, b"\x08\x01", r#"{"a":1,"b":0}"#, true),
+        (PAIR, b"\x08\x01", r#"{"a":1,"c":0}"#, false),
+        (PAIR, b"\xff", "{}", false),
+        (DATE, b"\x02", r#""1970-01-02""#, true),
+        (DATE, b"\x02", "2", false),
+        (JSON, b"{\r\n\"id\": 1 }\n", r#"{"id":1}"#, true),
+    ];
+    for ((format, text), value, decoded, expected) in cases {
+        let schema = Schema::parse(format, text, &[]).unwrap();
+        assert_eq!(
+            decodes_to(schema.codec(&[]).unwrap(), value, decoded.as_bytes(), &[]),
+            expected,
+            "{decoded}"
+        );
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::any_types::AnyTypes;
 use super::{default_message, registry};
 use crate::exit::Failed;
-use crate::warnings::warn;
+use crate::warnings::{is_transient, warn};
 use clap::Args;
 use flotilla_client::{Admin, ConsumedRecord};
 use flotilla_schema::value::{self, Encoded, Place};
@@ -148,14 +148,16 @@ impl Decoder {
     }
 
     /// Whether the schema ids in a record's topic refer to the cluster's registry.
-    pub(crate) async fn has_schema(&self, admin: &Admin, record: &ConsumedRecord) -> Result<bool, Failed> {
+    async fn has_schema(&self, admin: &Admin, record: &ConsumedRecord) -> Result<bool, Failed> {
         let topic = record.topic.as_str();
         if let Some(known) = self.cached_topic(topic) {
             return Ok(known);
         }
-        let settings = match record.schema_id() {
-            Some(_) => admin.describe_topic(topic).await?.settings,
-            None => registry::probe_settings(admin, topic).await,
+        let settings = match admin.describe_topic(topic).await {
+            Ok(described) => described.settings,
+            // The value may only resemble a prefix.
+            Err(error) if record.schema_id().is_none() && !is_transient(&error) => TopicSettings::default(),
+            Err(error) => return Err(error.into()),
         };
         let has_subject = settings.schema_subject.is_some();
         self.cache().topics.insert(topic.to_owned(), settings.into());

@@ -7,7 +7,7 @@ use crate::json::ValueInfo;
 use clap::Args;
 use flotilla_client::{Admin, Header, Record};
 use flotilla_schema::value::{Framed, Place};
-use flotilla_schema::{Schema, ValueError, wire};
+use flotilla_schema::{Codec, Schema, ValueError, wire};
 use flotilla_types::schema::VALUE_SCHEMA_ID;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{MessageName, SchemaFraming};
@@ -115,11 +115,21 @@ impl Encoder {
         Ok(Self { schema, schema_id, name, indexes, place, is_explicit: options.is_explicit(), is_raw })
     }
 
-    /// Converts the value of a record in place, and returns the schema id for its batch.
-    pub(crate) fn encode(&self, record: &mut Record, info: ValueInfo) -> Result<Option<i32>, String> {
+    /// The codec of the selected message.
+    pub(crate) fn codec(&self) -> Option<Codec<'_>> {
+        self.schema.codec(&self.indexes).ok()
+    }
+
+    /// Whether a record is produced unchanged, because its value is already encoded.
+    pub(crate) fn keeps(&self, record: &Record, info: &ValueInfo) -> bool {
         // JSON never starts with the zero byte of the prefix.
         let has_prefix = record.value.as_ref().is_some_and(|value| wire::split_id(value).is_some());
-        if !self.is_explicit && (info.schema_id.is_some() || has_prefix || info.is_copy) {
+        !self.is_explicit && (info.schema_id.is_some() || has_prefix || info.is_copy)
+    }
+
+    /// Converts the value of a record in place, and returns the schema id for its batch.
+    pub(crate) fn encode(&self, record: &mut Record, info: ValueInfo) -> Result<Option<i32>, String> {
+        if self.keeps(record, &info) {
             return Ok(info.schema_id);
         }
         if let Some(value) = &record.value {

@@ -5,6 +5,7 @@ mod changes;
 pub mod check;
 #[cfg(test)]
 mod conversion_tests;
+pub(crate) mod copies;
 pub(crate) mod decoder;
 pub(crate) mod default_message;
 pub(crate) mod encoder;
