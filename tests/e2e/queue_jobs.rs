@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 
 /// Records its process id and sleeps. With an argument, it ignores SIGTERM.
 const CHILD: &str = "[ $# = 0 ] || trap '' TERM; echo $$ >>pids; exec sleep 600";
-/// Starts each kind of descendant, and runs until the file `finish` exists.
+/// Starts each kind of descendant, and ends them once the file `finish` exists.
 const JOB: &str = "echo $$ >pids
 sh child &
 sh child ignore-sigterm &
@@ -23,7 +23,8 @@ timeout 600 sh child &
 (setsid sh child &)
 until [ \"$(wc -l <pids)\" -eq 6 ]; do sleep 0.02; done
 touch ready
-until [ -e finish ]; do sleep 0.02; done";
+until [ -e finish ]; do sleep 0.02; done
+kill -s KILL $(tail -n +2 pids)";
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -74,20 +75,20 @@ async fn every_process_of_a_job_has_exited_before_its_record_is_settled() {
     const SHORT: &str = "--grace-period 200ms";
     const LONG: &str = "--grace-period 1h";
     const KILLED: &str = "orders/0@0 was interrupted by the shutdown; terminated with SIGKILL";
-    const LEFT: &str = "orders/0@0 left background processes; terminated with SIGKILL";
+    const DONE: &str = "1 acknowledged";
     let (int, term) = (Deliver(Signal::INT), Deliver(Signal::TERM));
     let (draining, terminating) = (Expect("waiting for 1 job"), Expect("terminating 1 job"));
     // Flags, steps, the settlement that the cluster accepts, the worker's exit code, and its report.
     let cases = [
-        (SHORT, vec![Finish], Some(Ack), Some(0), LEFT),
-        (SHORT, vec![int, draining, Finish], Some(Ack), Some(130), LEFT),
-        (SHORT, vec![term, draining, Finish], Some(Ack), Some(130), LEFT),
+        (SHORT, vec![Finish], Some(Ack), Some(0), DONE),
+        (SHORT, vec![int, draining, Finish], Some(Ack), Some(130), DONE),
+        (SHORT, vec![term, draining, Finish], Some(Ack), Some(130), DONE),
         (
             SHORT,
             vec![Deliver(Signal::HUP), draining, Deliver(Signal::HUP), Finish],
             Some(Ack),
             Some(130),
-            LEFT,
+            DONE,
         ),
         (SHORT, vec![term, draining, term], Some(Release), Some(130), KILLED),
         (LONG, vec![int, draining, int, terminating, int], Some(Release), Some(130), KILLED),
@@ -105,7 +106,7 @@ async fn every_process_of_a_job_has_exited_before_its_record_is_settled() {
             vec![Deliver(Signal::TSTP), Suspended, Deliver(Signal::CONT), Finish],
             Some(Ack),
             Some(0),
-            LEFT,
+            DONE,
         ),
         (SHORT, vec![RevokeLease], None, Some(5), "orders/0@0 lost its lease; terminated with SIGKILL"),
         (LONG, vec![Deliver(Signal::KILL)], None, None, ""),
@@ -157,6 +158,8 @@ async fn a_job_that_misbehaves_fails_its_attempt_with_a_reason() {
     const TIMED_OUT: &str = "timed out after 200ms";
     for (job, flags, reason) in [
         ("sleep 600", LIMITED, TIMED_OUT),
+        ("sleep 600 &", LIMITED, TIMED_OUT),
+        ("(setsid sleep 600 &)", LIMITED, TIMED_OUT),
         ("yes", LIMITED, TIMED_OUT),
         ("kill -STOP $$", LIMITED, TIMED_OUT),
         ("trap 'exit 0' TERM; sleep 600 & wait", LIMITED, TIMED_OUT),
@@ -170,6 +173,15 @@ async fn a_job_that_misbehaves_fails_its_attempt_with_a_reason() {
         assert_eq!(exit_code(&mut process).await, Some(0), "{job}");
         assert_eq!(mock.with_queue(|q| q.dead[0].reason.clone()), reason, "{job}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_background_process_reads_the_whole_record_after_its_shell_has_exited() {
+    let mock = queue(&"x".repeat(200_000));
+    let job = "exec 3<&0; (while kill -0 $$ 2>/dev/null; do sleep 0.02; done; wc -c <&3) &";
+    let arguments = ["queue", "receive", TOPIC, "-g", "billing", "--exec", job, "-n", "1"];
+    let ended = run_at(&mock.endpoints().join(","), &arguments, "").succeeded();
+    assert_eq!((ended.out.trim(), mock.with_queue(|q| q.settled[0].1)), ("200000", Outcome::Ack));
 }
 
 #[tokio::test(flavor = "multi_thread")]

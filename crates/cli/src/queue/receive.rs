@@ -41,9 +41,9 @@ With --exec, the shell command receives the value on stdin, or the record as for
 RECORD_ROUTING_KEY, RECORD_CORRELATION_ID and RECORD_JOB_ID. Its stderr is copied to the worker's, and \
 the last lines are stored with a failed attempt, where `flotilla queue job` shows them.
 
-A job is the shell command with all its descendants. It is terminated if it exceeds --job-timeout or loses its \
-lease. On the first SIGINT or SIGTERM, the worker waits for running jobs. The second terminates them, and the third \
-kills them.
+A job is the shell command with all its descendants, and ends with the last of them. It is terminated if it \
+exceeds --job-timeout or loses its lease. On the first SIGINT or SIGTERM, the worker waits for running jobs. The \
+second terminates them, and the third kills them.
 
 Exit codes of the shell command:
   0             acknowledge the record

@@ -8,6 +8,7 @@ use rustix::process::{
 };
 use std::collections::BTreeMap;
 use std::io;
+use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -66,13 +67,13 @@ impl Supervisor {
         self.children.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts a job, which inherits the worker's stdout.
+    /// Starts a job, which inherits the worker's stdout. Returns it with its stdin.
     pub(super) fn spawn(
         &self,
         script: &str,
         environment: Vec<(&str, String)>,
         stderr: io::PipeWriter,
-    ) -> io::Result<Job<'_>> {
+    ) -> io::Result<(Job<'_>, Option<ChildStdin>)> {
         let mut children = self.children();
         children.started += 1;
         let id = format!("{}{}", self.prefix, children.started);
@@ -83,7 +84,7 @@ impl Supervisor {
         children.watchdog.watch(leader);
         children.jobs.insert(leader, id.clone());
         let (stdin, sessions) = (child.stdin.take(), Ids::from([leader]));
-        Ok(Job { supervisor: self, id, leader, shell: child, stdin, sessions, has_ended: false })
+        Ok((Job { supervisor: self, id, leader, shell: child, sessions, has_ended: false }, stdin))
     }
 
     /// Stops all jobs and then the worker. Returns the jobs' process groups when the worker is continued.
@@ -132,28 +133,35 @@ pub(super) struct Job<'a> {
     /// The id of the shell, and of its process group and session.
     leader: RawPid,
     shell: Child,
-    /// Stays open until all input is written, so that a terminated job does not mistake a part for the whole record.
-    stdin: Option<ChildStdin>,
     sessions: Ids,
     has_ended: bool,
 }
 
 impl Job<'_> {
-    /// Writes `input` to the job's stdin, which it need not read, and waits for the shell to exit.
-    pub(super) async fn wait_for_shell(&mut self, input: &[u8]) -> io::Result<ExitStatus> {
-        if let Some(stdin) = &mut self.stdin {
+    /// Writes `input` to the job's stdin, which it need not read, and waits until no process of the job is left. Returns
+    /// the status of the shell.
+    ///
+    /// `stdin` stays open until all input is written, so that a terminated job does not mistake a part for the whole record.
+    pub(super) async fn wait(
+        &mut self,
+        stdin: &mut Option<ChildStdin>,
+        input: &[u8],
+    ) -> io::Result<ExitStatus> {
+        let mut ended = pin!(self.wait_for_all());
+        if let Some(pipe) = stdin.as_mut() {
             tokio::select! {
-                status = self.shell.wait() => return status,
-                _ = stdin.write_all(input) => {}
+                status = &mut ended => return status,
+                _ = pipe.write_all(input) => {}
             }
         }
-        self.stdin = None;
-        self.shell.wait().await
+        *stdin = None;
+        ended.await
     }
 
-    /// Waits until no process of the job is left.
-    pub(super) async fn wait_for_all(&mut self) {
+    async fn wait_for_all(&mut self) -> io::Result<ExitStatus> {
+        let status = self.shell.wait().await?;
         self.poll_until_ended(None).await;
+        Ok(status)
     }
 
     /// Sends SIGTERM to the remaining processes, and SIGKILL once `grace` completes. Returns after all have exited, with
@@ -167,7 +175,7 @@ impl Job<'_> {
         // A stopped process handles SIGTERM only after it is continued.
         signal_groups(&groups, Signal::CONT);
         tokio::select! {
-            () = self.wait_for_all() => return Some("SIGTERM"),
+            () = self.poll_until_ended(None) => return Some("SIGTERM"),
             () = grace => {}
         }
         if timeout(KILL_WARNING_AFTER, self.poll_until_ended(Some(Signal::KILL))).await.is_err() {

@@ -24,8 +24,6 @@ use tokio::time::{sleep, timeout};
 /// A service manager that signals all processes can end a job before the worker has handled its own signal. The worker
 /// waits this long for it.
 const SIGNAL_DELAY: Duration = Duration::from_millis(250);
-/// After the shell has exited, processes such as the reader of a process substitution have this long to finish.
-const LINGER: Duration = Duration::from_millis(250);
 /// The interval at which the stop conditions are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval at which adopted processes are reaped while jobs are running.
@@ -68,6 +66,7 @@ pub(super) struct State {
 /// What ended a job.
 #[derive(Clone, Copy, Debug)]
 enum End {
+    /// Its last process has exited. The status is that of the shell.
     Exited(ExitStatus),
     TimedOut(Duration),
     LeaseLost,
@@ -204,19 +203,16 @@ impl Runner {
             ("RECORD_CORRELATION_ID", header_variable(record, CORRELATION_ID)),
         ];
         let (mut stderr, pipe) = StderrTail::start(io::stderr())?;
-        let mut job = self.supervisor.spawn(&self.command, environment, pipe)?;
+        let (mut job, mut stdin) = self.supervisor.spawn(&self.command, environment, pipe)?;
         let limit = self.job_timeout.unwrap_or_default();
         let end = tokio::select! {
             biased;
-            status = job.wait_for_shell(&input) => End::Exited(status?),
+            status = job.wait(&mut stdin, &input) => End::Exited(status?),
             () = record.lost() => End::LeaseLost,
             () = record.cancelled(), if self.terminates_cancelled => End::Cancelled,
             () = sleep(limit), if self.job_timeout.is_some() => End::TimedOut(limit),
             () = self.shutdown.reached(Stage::Terminating) => End::Shutdown,
         };
-        if matches!(end, End::Exited(_)) {
-            let _ = timeout(LINGER, job.wait_for_all()).await;
-        }
         let grace = async {
             let _ = timeout(self.grace_period, self.shutdown.reached(Stage::Killing)).await;
         };
@@ -260,9 +256,7 @@ impl Runner {
 /// Reports a job that did not end by itself. `signal` is the last one that it was sent.
 fn report(record: &LeasedRecord, end: End, signal: Option<&str>) {
     let cause = match end {
-        End::NotStarted => return,
-        End::Exited(_) if signal.is_none() => return,
-        End::Exited(_) => "left background processes".to_owned(),
+        End::NotStarted | End::Exited(_) => return,
         End::TimedOut(limit) => format!("timed out after {}", duration::format(limit)),
         End::LeaseLost => "lost its lease".to_owned(),
         End::Cancelled => "was cancelled".to_owned(),
