@@ -9,6 +9,7 @@ use flotilla_client::queue::admin::UNTIL_RESUMED;
 use flotilla_export::rows::{self, cell, field};
 use flotilla_types::TimestampMs;
 use serde_json::{Value, json};
+use std::io::IsTerminal;
 
 /// A cell with more characters does not widen its column, because every other row would be padded to match.
 const COLUMN_WIDTH_MAX: usize = 1024;
@@ -89,6 +90,13 @@ impl Printer {
             return Err(Failed::HelpPrinted);
         }
         Ok(printer)
+    }
+
+    /// The number of items to list. Without `--num`, only a table on a terminal is cut, because a program that reads the
+    /// output would take a part for the whole.
+    pub(crate) fn limit(self, num: Option<usize>, terminal_rows: usize) -> usize {
+        let is_cut = matches!(self.format, Output::Table | Output::Wide) && std::io::stdout().is_terminal();
+        num.unwrap_or(if is_cut { terminal_rows } else { usize::MAX })
     }
 
     pub fn list(self, items: Vec<Value>) -> Result<(), Failed> {

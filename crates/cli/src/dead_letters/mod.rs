@@ -22,6 +22,9 @@ use flotilla_types::{Term, TopicName};
 use selection::{Letter, Selection, letter};
 use serde_json::{Value, json};
 
+/// The default length of a table on a terminal.
+const TERMINAL_ROWS: usize = 100;
+
 /// `flotilla dead-letter`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -45,9 +48,9 @@ pub struct ListArguments {
     queue: QueueArgs,
     #[command(flatten)]
     filter: Filter,
-    /// Maximum number of dead letters to list
-    #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
-    num: usize,
+    /// Maximum number of dead letters to list [default: all, or 100 in a table on a terminal]
+    #[arg(short = 'n', long, value_name = "COUNT")]
+    num: Option<usize>,
     /// Print only the records, as `flotilla consume` does: json, csv or a format string such as '%k %v\n'
     #[arg(short = 'f', long, value_name = "FORMAT", allow_hyphen_values = true, conflicts_with = "output")]
     format: Option<String>,
@@ -190,12 +193,13 @@ async fn list(session: &Session, arguments: ListArguments) -> Result<(), Failed>
     let ListArguments { queue, filter, num, format, output, decoding } = arguments;
     let printer = output.printer(&DEAD_LETTER)?;
     let writer = format.as_deref().map(record_format).transpose()?;
+    let limit = if writer.is_some() { num.unwrap_or(usize::MAX) } else { printer.limit(num, TERMINAL_ROWS) };
     let target = queue.target(&[])?;
     let admin = session.client().await?.admin();
     let Queue { group, topic } = target.resolve(&admin).await?;
     let jobs = target.positions.iter().map(|(partition, offset)| format!("job={partition}@{offset} "));
     let filter: String = jobs.chain([filter.to_wire()]).collect();
-    let (letters, total) = admin.describe_dead_letters(&group, &topic, filter.trim_end(), num).await?;
+    let (letters, total) = admin.describe_dead_letters(&group, &topic, filter.trim_end(), limit).await?;
     let shown = letters.len();
     if total == 0 {
         // The group may be misspelt.
@@ -216,7 +220,7 @@ async fn list(session: &Session, arguments: ListArguments) -> Result<(), Failed>
             printer.list(rows)?;
         }
     }
-    if shown >= num && total > shown as u64 && tells_more(session, printer.format) {
+    if shown >= limit && total > shown as u64 && (num.is_none() || tells_more(session, printer.format)) {
         eprintln!("showing {shown} of {}; increase --num to see more", counted(total, "dead letter"));
     }
     Ok(())

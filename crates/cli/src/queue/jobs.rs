@@ -16,6 +16,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+/// The default length of a table on a terminal.
+const TERMINAL_ROWS: usize = 100;
+
 /// `flotilla queue jobs`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -28,9 +31,9 @@ pub struct ListArguments {
     /// List only the jobs in these states (comma-separated)
     #[arg(long = "state", value_name = "STATE", value_parser = state(), ignore_case = true, value_delimiter = ',')]
     states: Vec<JobState>,
-    /// Maximum number of jobs to list
-    #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
-    num: u32,
+    /// Maximum number of jobs to list [default: all, or 100 in a table on a terminal]
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    num: Option<u32>,
     #[command(flatten)]
     output: OutputArgument,
 }
@@ -120,19 +123,20 @@ fn state() -> impl TypedValueParser<Value = JobState> {
 }
 
 pub(super) async fn list(session: &Session, arguments: &ListArguments) -> Result<(), Failed> {
-    let num = &arguments.num;
     let printer = arguments.output.printer(&JOB)?;
+    let limit = printer.limit(arguments.num.map(|num| num as usize), TERMINAL_ROWS);
     let mut query = JobQuery::default();
     let (target, selector) = arguments.selector.selection()?;
     query.selector = selector;
     query.states.clone_from(&arguments.states);
     let admin = session.client().await?.admin();
     let Queue { group, topic } = target.resolve(&admin).await?;
-    let mut page = admin.list_jobs(&group, &topic, &query, *num as usize).await?;
+    let mut page = admin.list_jobs(&group, &topic, &query, limit).await?;
     page.jobs.sort_by_key(|job| (job.partition, job.offset));
     printer.list(page.jobs.iter().map(row).collect())?;
-    if page.next_page_token.is_some() && session.shows_progress() && !printer.format.is_json() {
-        eprintln!("stopped after {}; increase --num to search for more", counted(*num, "job"));
+    let is_verbose = session.shows_progress() && !printer.format.is_json();
+    if page.next_page_token.is_some() && (is_verbose || arguments.num.is_none()) {
+        eprintln!("stopped after {}; increase --num to search for more", counted(limit, "job"));
     }
     Ok(())
 }
