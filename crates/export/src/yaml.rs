@@ -58,6 +58,7 @@ fn quote(text: String) -> String {
 
 fn needs_quotes(text: &str) -> bool {
     text.contains(|c: char| c == MARKER || (c != '\n' && is_unsafe(c)))
+        || text.contains(document::COLON_AND_NO_BREAK_SPACE)
         || KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(text))
         || resembles_number_or_date(text)
 }

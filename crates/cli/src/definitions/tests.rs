@@ -66,6 +66,7 @@ fn names_and_values_remain_text() {
         "NULL",
         "~",
         " a ",
+        "a:\u{a0}b",
         "*",
         "<<",
         "a: b",

@@ -12,6 +12,9 @@ const DEPTH_MAX: usize = 64;
 
 const NULLS: [&str; 5] = ["", "~", "null", "Null", "NULL"];
 
+/// Text from web pages has this after a key, where YAML reads it as part of a longer scalar.
+pub(super) const COLON_AND_NO_BREAK_SPACE: &str = ":\u{a0}";
+
 /// A line number, from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Line(pub usize);
@@ -59,6 +62,17 @@ pub fn parse(text: &str) -> Result<Node> {
         | Event::MappingStart(id @ 1.., _) = event
         {
             anchors.insert(id, events.len());
+        }
+        if let Event::Scalar(scalar, ScalarStyle::Plain, ..) = &event
+            && scalar.contains(COLON_AND_NO_BREAK_SPACE)
+        {
+            let Line(first) = line(&span);
+            let found = text
+                .lines()
+                .skip(first.saturating_sub(1))
+                .position(|line| line.contains(COLON_AND_NO_BREAK_SPACE));
+            let message = "a no-break space (U+00A0) follows a colon; use an ASCII space, or quote the text";
+            return Err((Line(first + found.unwrap_or(0)), message.to_owned()));
         }
         if events.len() > 2 * NODES_MAX {
             return Err(too_large(line(&span)));
@@ -177,8 +191,11 @@ fn syntax_error(text: &str, error: &ScanError) -> (Line, String) {
         (number, "; YAML is indented with spaces, not tabs".to_owned())
     } else {
         // A no-break space after a key joins its line to the next one, where the parser fails.
-        let hints =
-            [number, number.saturating_sub(1)].map(|number| (number, lookalike_hint(content(number))));
+        let before = text.lines().take(number.saturating_sub(1)).zip(1_usize..);
+        let previous =
+            before.filter(|(line, _)| !matches!(line.trim_ascii().chars().next(), None | Some('#'))).last();
+        let hints = [number, previous.map_or(number, |(_, number)| number)]
+            .map(|number| (number, lookalike_hint(content(number))));
         hints.into_iter().find(|(_, hint)| !hint.is_empty()).unwrap_or((number, String::new()))
     };
     (Line(number), format!("invalid YAML: {}{hint}", error.info()))
@@ -225,6 +242,10 @@ mod tests {
             ("a: 1\n[b]: 2", 2, "as the key"),
             ("a: 1\nb: *c", 2, "unknown anchor"),
             ("a:\u{a0}1\nb: 2", 1, "U+00A0"),
+            ("a:\n  b:\u{a0}1", 2, "U+00A0"),
+            ("a:\n  b:\u{a0}1\n\n  # c\n  d: 2", 2, "U+00A0"),
+            ("a:\n  b: 1\n  c:\u{a0}1\n\nd: 2", 3, "U+00A0"),
+            ("a: 1\nb: {c:\u{a0}1}", 2, "U+00A0"),
             ("a: 1\n---\n---\nb: 2", 3, "more than one document"),
             ("a: &a [*a]", 1, "64 levels"),
             (&expanding, 1, "bytes"),
