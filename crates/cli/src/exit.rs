@@ -233,7 +233,7 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
     let is_about = |what: &str| metadata.get("resource").is_some_and(|found| found == what);
     match reason {
         _ if metadata.contains_key(flotilla_types::effect::UNCONFIRMED) => {
-            Some("run the command again, or pass --yes to confirm any effect")
+            Some("run the command again to review the current effects")
         }
         _ if metadata.contains_key("advertised_by") => Some(
             "clients connect to each node at its advertised address, not only to --endpoints; behind a forwarded port or a load balancer, add --forward; `flotilla cluster nodes` shows the addresses and which nodes are online",

@@ -19,10 +19,12 @@ pub struct FilterArgs {
 impl FilterArgs {
     /// Returns the filter that requires both options to match, or `None` if neither is set. Warns about probable mistakes.
     pub fn filter(&self) -> Result<Option<Filter>, Failed> {
-        for pattern in self.routes.iter().filter(|pattern| pattern.contains([',', ' ', '\'', '"'])) {
-            warn(&format!(
-                "--route {pattern:?} is one pattern, including its commas, spaces and quotes; repeat --route for several"
-            ));
+        // A group would skip every record, and commit its offset.
+        if let Some(pattern) = self.routes.iter().find(|pattern| pattern.contains([',', ' ', '\'', '"'])) {
+            return Err(Failed::Usage(format!(
+                "--route {pattern:?} contains a comma, space or quote; repeat --route for several patterns, or use \
+                 --where 'route(\"PATTERN\")' to match these characters"
+            )));
         }
         let filter = self.without_warnings()?;
         let expression = self.expression.as_deref().and_then(|text| Filter::parse(text).ok());

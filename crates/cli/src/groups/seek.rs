@@ -6,7 +6,6 @@ use crate::confirm::ChangeArgs;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
 use crate::session::Session;
-use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::Admin;
 use flotilla_client::admin::Change;
@@ -14,7 +13,6 @@ use flotilla_client::groups::admin::{Move, SeekTo};
 use flotilla_client::groups::{CommitOffset, TopicPartition};
 use flotilla_input::seek::SeekTarget;
 use flotilla_types::file::FileKind;
-use flotilla_types::plural::counted;
 use flotilla_types::{Offset, PartitionId, TimestampMs, TopicName};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashSet};
@@ -88,9 +86,9 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     let chosen = chosen(&admin, arguments).await?;
     let to = match (destination, listed) {
         (Destination::To(to), _) => to,
-        (_, Some(mut listed)) => {
+        (_, Some(listed)) => {
             if !chosen.is_empty() {
-                retain_existing(&mut listed, &chosen);
+                require_existing(&listed, &chosen)?;
             }
             SeekTo::Offsets(listed)
         }
@@ -161,14 +159,14 @@ fn read_offsets(path: &str, arguments: &Arguments) -> Result<Vec<CommitOffset>, 
     offsets.map_err(|why| Failed::Usage(format!("{name}: {why}")))
 }
 
-fn retain_existing(offsets: &mut Vec<CommitOffset>, existing: &[TopicPartition]) {
+fn require_existing(offsets: &[CommitOffset], existing: &[TopicPartition]) -> Result<(), Failed> {
     let existing: HashSet<_> = existing.iter().map(|tp| (tp.topic.as_str(), tp.partition)).collect();
-    let missing: Vec<_> = offsets
-        .extract_if(.., |offset| !existing.contains(&(offset.topic.as_str(), offset.partition)))
-        .collect();
-    if let Some(CommitOffset { topic, partition, .. }) = missing.first() {
-        let count = counted(missing.len(), "offset");
-        warn(&format!("skipping {count} for partitions that do not exist, such as {topic}/{partition}"));
+    match offsets.iter().find(|offset| !existing.contains(&(offset.topic.as_str(), offset.partition))) {
+        Some(CommitOffset { topic, partition, .. }) => Err(Failed::NotFound(format!(
+            "the file has an offset for partition {topic}/{partition}, which does not exist; remove its line, or select \
+             the other partitions with --partition"
+        ))),
+        None => Ok(()),
     }
 }
 

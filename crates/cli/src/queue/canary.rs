@@ -53,7 +53,8 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     let (mut stable, mut canary) = (Vec::new(), Vec::new());
     for (stats, details) in admin.queue_stats_with_details(group, None).await? {
         if let Err(error) = stats.depth {
-            warn(&format!("partition {}/{} is not included: {error}", stats.topic, stats.partition));
+            // Partial results could approve a failing canary.
+            return Err(error.context(format!("partition {}/{}", stats.topic, stats.partition)).into());
         }
         stable.push(details.stable);
         canary.push(details.canary);

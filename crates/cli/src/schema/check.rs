@@ -47,12 +47,15 @@ pub struct Arguments {
     /// Earlier version to compare with; repeat it from oldest to latest
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     against: Vec<PathBuf>,
-    /// Compatibility level [default: the subject's level, or backward with --against]
+    /// Compatibility level [default: the subject's level, or with --against, backward for every file]
     #[arg(long, value_name = "LEVEL", requires = "history", ignore_case = true, value_parser = level_parser())]
     compatibility: Option<Compatibility>,
     /// Check that a consumer with this schema can read every earlier version
     #[arg(long, requires = "history", conflicts_with = "compatibility")]
     reader: bool,
+    /// Pass if the subject has no versions yet, instead of exiting with 3
+    #[arg(long, requires = "file", conflicts_with = "against")]
+    allow_new_subject: bool,
     /// Assume that JSON objects may have undeclared properties, and that Avro bytes may not be UTF-8
     #[arg(long, requires = "history")]
     strict: bool,
@@ -186,10 +189,10 @@ impl Arguments {
             schema.check_new().map_err(|error| located(&new.display().to_string(), &error))?;
         }
         let strictness = if self.strict { Strictness::Strict } else { Strictness::Lenient };
-        let level = if self.reader {
-            Compatibility::BackwardTransitive
-        } else {
-            self.compatibility.unwrap_or_default()
+        let level = match self.compatibility {
+            Some(level) => level,
+            None if self.reader || history.len() > 1 => Compatibility::BackwardTransitive,
+            None => Compatibility::default(),
         };
         let changes = if self.reader {
             schema.check_reader(&history, strictness)
@@ -214,12 +217,15 @@ impl Arguments {
         options.reader = self.reader;
         options.strict = self.strict;
         let (report, subject) = (admin.check_schema(new, options).await?, &new.subject);
-        let missing = format!("subject {subject} has no versions, so nothing was compared");
-        let (versions, warning) = match report.latest_version {
-            Some(_) => (admin.schema_versions(subject, false).await?.len(), None),
-            None if self.reader => return Err(Failed::NotFound(missing)),
-            // The first version of a subject must pass in CI.
-            None => (0, Some(missing)),
+        let versions = match report.latest_version {
+            Some(_) => admin.schema_versions(subject, false).await?.len(),
+            None if self.allow_new_subject => 0,
+            None => {
+                let missing = Failed::NotFound(format!("subject {subject} has no versions to compare with"));
+                let hint =
+                    "`flotilla schema list` lists the subjects; for a first version, add --allow-new-subject";
+                return Err(missing.hinted(hint.to_owned()));
+            }
         };
         let problems = report.breaking_changes.iter().map(|change| {
             problem(
@@ -230,7 +236,7 @@ impl Arguments {
             )
         });
         let level = report.compatibility.name().parse().map_err(Failed::Other)?;
-        Ok(Comparison { level, versions, problems: problems.collect(), warning })
+        Ok(Comparison { level, versions, problems: problems.collect(), warning: None })
     }
 
     fn check_examples(&self, schema: &Schema) -> Result<Examples, Failed> {

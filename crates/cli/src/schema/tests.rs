@@ -50,7 +50,11 @@ fn each_option_selects_its_check() {
         ("%pipe --format avro", "valid schema"),
         ("%missing.avsc", "exit 1: missing.avsc: "),
         ("%long.avsc --reader", "MissingRequiredArgument"),
-        ("orders %long.avsc --against %pipe --against %int.avsc", "compatible with 1 version (backward) []"),
+        ("orders %long.avsc --against %pipe --against %int.avsc", "1 breaking change (backward-transitive)"),
+        (
+            "orders %long.avsc --against %pipe --against %int.avsc --compatibility backward",
+            "compatible with 1 version (backward) []",
+        ),
         ("%a.json %b.json --against %a.json", "exit 2: a.json is a file"),
         ("%long.avsc --against %int.avsc --compatibility FULL", r#""check":"forward""#),
         ("%long.avsc --against %pipe --against %int.avsc --reader", r#""source":"pipe""#),
