@@ -136,7 +136,7 @@ async fn wiped_directories_create_no_second_cluster() {
     let mut cluster = cluster_with_record("").await;
     let reason = "the data directory was lost or replaced";
     cluster.nodes.iter_mut().for_each(|node| node.kill());
-    for (id, init) in [(2, "--init=all"), (3, "--init")] {
+    for (id, init) in [(2, "--init=all"), (3, "--init=majority")] {
         let node = cluster.node(id);
         std::fs::rename(&node.data, node.data.with_file_name("kept")).unwrap();
         node.init = init;

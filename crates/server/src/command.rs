@@ -23,10 +23,10 @@ pub struct Arguments {
     #[arg(long, value_name = "FILE", env = "FLOTILLA_CONFIG", global = true)]
     pub config: Option<PathBuf>,
 
-    /// Create a store in an empty data directory, for the first start of a new cluster; use --init=all.
+    /// Create a store in an empty data directory, for the first start of a new cluster.
     /// A node that has lost its data directory does not need it: it heals from the other nodes.
     /// Without this flag, an empty directory is rejected unless another node knows this node
-    #[arg(long, value_name = "NODES", num_args = 0..=1, require_equals = true, default_missing_value = "majority")]
+    #[arg(long, value_name = "NODES", num_args = 0..=1, require_equals = true, default_missing_value = "all")]
     pub init: Option<Init>,
 
     /// Validate the settings and TLS files, print the effective settings as TOML with secrets masked, and exit
@@ -108,9 +108,9 @@ impl Arguments {
 /// Which initial nodes must confirm that the cluster is new.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Init {
-    /// Wait for all initial nodes
+    /// Wait for all initial nodes; the same as a bare --init
     All,
-    /// Accept a majority after 30 s, at the risk of creating a second cluster; the same as a bare --init
+    /// Accept a majority after 30 s, at the risk of creating a second cluster
     Majority,
 }
 
@@ -163,6 +163,7 @@ fn execute(mut arguments: Arguments) -> u8 {
             .chain(config.address_problems().into_iter().map(|problem| problem.message))
             .chain(config.telemetry.warnings())
             .chain(config.auth_warnings())
+            .chain(config.exposures().iter().map(ToString::to_string))
         {
             report(&format!("warning: {}", config.mask_secrets(warning)));
         }
@@ -331,7 +332,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
                 Ok(node) => node,
                 Err(error) => {
                     tracing::error!("{error}");
-                    let is_setting = matches!(error, StartError::Exposed { .. } | StartError::Address(_) | StartError::Join(_));
+                    let is_setting = matches!(error, StartError::Address(_) | StartError::Join(_));
                     return refused(&error.to_string(), if is_setting { exit::USAGE } else { exit::FAILED });
                 }
             },
@@ -410,7 +411,8 @@ mod tests {
     fn init_takes_an_optional_value() {
         let init =
             |flag: &str| Arguments::try_parse_from(["flotilla-server", flag]).ok().map(|parsed| parsed.init);
-        assert_eq!(init("--init"), Some(Some(Init::Majority)));
+        assert_eq!(init("--init"), Some(Some(Init::All)));
+        assert_eq!(init("--init=majority"), Some(Some(Init::Majority)));
         assert_eq!(init("--init=all"), Some(Some(Init::All)));
         assert_eq!(init("--dev"), Some(None));
         assert_eq!(init("--init=some"), None);

@@ -7,6 +7,7 @@ mod addresses;
 mod archive;
 mod check;
 mod error;
+mod exposure;
 mod file;
 mod kafka;
 mod layers;
@@ -134,9 +135,9 @@ pub struct Listen {
     /// 127.0.0.1, or else a free port.
     #[setting(default = "")]
     pub web: String,
-    /// Host names that requests to `web` may use, such as that of a load balancer. IP addresses, localhost, the host in
-    /// `web` and the advertised hosts are always accepted. "*" accepts all names, which removes the protection against
-    /// DNS rebinding.
+    /// Host names that requests to `web`, or to `http` on loopback, may use, such as that of a load balancer. IP
+    /// addresses, localhost, the host in `web` and the advertised hosts are always accepted. "*" accepts all names, which
+    /// removes the protection against DNS rebinding.
     #[setting(default = [])]
     pub web_hosts: Vec<String>,
     /// Serve the console on `web`, below /console/. If false, the port serves only the registry's REST API, unless
@@ -147,8 +148,8 @@ pub struct Listen {
     /// has the value of `console`.
     #[setting(default = true)]
     pub api: bool,
-    /// Allow --init for a node that other hosts can reach without authentication, which gives them full access. An
-    /// existing node starts regardless of this setting and logs a warning.
+    /// Start although other hosts can reach the client, peer, web or Kafka port without authentication, which gives them
+    /// full access, or without TLS, which lets them intercept credentials.
     #[setting(default = false)]
     pub insecure: bool,
 }

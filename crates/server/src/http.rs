@@ -7,9 +7,10 @@ use crate::metrics::Metrics;
 use crate::shutdown::Phases;
 use crate::telemetry::escape;
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use flotilla_tls::Acceptor;
 use flotilla_tls::probe::NodePort;
@@ -78,12 +79,17 @@ impl Pages {
         self.readiness.read().clone()
     }
 
-    fn router(self) -> Router {
-        Router::new()
+    /// With `hosts`, a request for a page must name one of them or an IP address.
+    pub fn router(self, hosts: Option<Vec<String>>) -> Router {
+        let router: Router = Router::new()
             .route("/healthz", get(async || "alive\n"))
             .route("/readyz", get(readyz))
             .route("/metrics", get(metrics))
-            .with_state(self)
+            .with_state(self);
+        match hosts {
+            Some(hosts) => router.route_layer(from_fn_with_state(Arc::<[String]>::from(hosts), check_host)),
+            None => router,
+        }
     }
 }
 
@@ -93,7 +99,7 @@ pub async fn serve(
     identity: NodePort,
     tls: Option<Acceptor>,
     connections: u32,
-    pages: Pages,
+    pages: Router,
     phases: Phases,
     clock: Arc<dyn Clock>,
 ) {
@@ -117,8 +123,16 @@ pub async fn serve(
         [(NodePort::HEADER, identity.to_string())],
         "this port serves /healthz, /readyz and /metrics; the HTTP API, the console and the schema registry are on listen.web\n",
     );
-    let router = pages.router().fallback(move || std::future::ready(not_found.clone()));
+    let router = pages.fallback(move || std::future::ready(not_found.clone()));
     listener::serve(vec![socket], Http1 { router, identity }, settings, phases, unregistered, clock).await;
+}
+
+async fn check_host(State(hosts): State<Arc<[String]>>, request: Request, next: Next) -> Response {
+    let checked = crate::host::check(request.headers(), &hosts);
+    match checked {
+        Ok(()) => next.run(request).await,
+        Err(message) => (StatusCode::MISDIRECTED_REQUEST, format!("{message}\n")).into_response(),
+    }
 }
 
 async fn readyz(State(pages): State<Pages>) -> impl IntoResponse {

@@ -27,6 +27,7 @@ pub mod command;
 pub mod config;
 pub mod exit;
 pub mod grpc;
+mod host;
 pub mod http;
 pub mod identity;
 mod kafka;

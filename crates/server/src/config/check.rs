@@ -75,7 +75,8 @@ impl Config {
         self.raft.check().map_err(|error| match error {
             flotilla_raft::Error::Config { why } => invalid("raft", why, ""),
             other => invalid("raft", other, ""),
-        })
+        })?;
+        self.check_exposure()
     }
 
     fn check_identity(&self) -> Result<(), InvalidConfig> {

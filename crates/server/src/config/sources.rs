@@ -74,7 +74,8 @@ const LISTENER_PATHS: [&str; 3] = ["certificate", "key", "ca"];
 
 /// Variables with our prefix that are not the node's settings: the server's own options, the service unit's, the command
 /// line tool's, those of scripts and tests, and the faults and mutants of test builds.
-const NOT_SETTINGS: [&str; 16] = [
+const NOT_SETTINGS: [&str; 18] = [
+    "ALLOW_PLAINTEXT",
     "ARGS",
     "BIN",
     "CAFILE",
@@ -83,6 +84,7 @@ const NOT_SETTINGS: [&str; 16] = [
     "CLI_",
     "ENDPOINTS",
     "FAULT",
+    "FORWARD",
     "JAEGER",
     "MUTANT",
     "OTLP",

@@ -96,7 +96,7 @@ fn variables_that_others_set_are_left_alone_and_slips_are_named() {
 fn an_address_to_listen_on_is_not_one_to_tell_others() {
     for (field, address) in [("peer", "0.0.0.0:7502"), ("client", "[::]:7402"), ("client", "127.0.0.1:0")] {
         let mut config = load(Some(written(SOUND).path()), env(&[]), &Overrides::default()).unwrap();
-        config.listen.client = "0.0.0.0:0".to_owned();
+        (config.listen.client, config.listen.insecure) = ("0.0.0.0:0".to_owned(), true);
         assert_eq!(config.check(), Ok(()), "listening there is fine");
         let node = &mut config.initial_nodes[0];
         *(if field == "peer" { &mut node.peer } else { &mut node.client }) = address.to_owned();
@@ -134,7 +134,8 @@ fn join_replaces_the_ids_and_requires_usable_addresses() {
         (vec![("join", "a")], Some("join")),
         (vec![("join", "0.0.0.0:7501")], Some("join")),
         (vec![everywhere], Some("advertise.peer")),
-        (vec![everywhere, ("advertise.peer", "d:7501")], None),
+        (vec![everywhere, ("advertise.peer", "d:7501")], Some("listen.peer")),
+        (vec![everywhere, ("advertise.peer", "d:7501"), ("listen.insecure", "true")], None),
         (vec![("listen.client", "[::]:7401")], Some("advertise.client")),
         (vec![("advertise.client", "0.0.0.0:7401")], Some("advertise.client")),
         (vec![("advertise.peer", "d:0")], Some("advertise.peer")),
@@ -522,9 +523,16 @@ fn what_is_printed_can_be_read_again() {
 fn the_shipped_file_shows_every_key_with_its_default() {
     // Cargo runs tests in their package.
     let shipped = "../../deploy/config/node.toml";
-    let text = std::fs::read_to_string(shipped).unwrap();
-    let table: toml::Table = text.parse().unwrap();
     let config = load(Some(Path::new(shipped)), env(&[]), &Overrides::default()).unwrap();
+    assert!(config.places.is_empty(), "a setting would hide a new default: {:?}", config.places);
+    // A comment starts with `# ` and a word.
+    let is_setting = |rest: &&str| !rest.starts_with(' ') || rest.starts_with("  ");
+    let text = std::fs::read_to_string(shipped).unwrap();
+    let lines: Vec<&str> =
+        text.lines().map(|line| line.strip_prefix('#').filter(is_setting).unwrap_or(line)).collect();
+    let text = lines.join("\n");
+    let table: toml::Table = text.parse().unwrap();
+    let config = load(Some(written(&text).path()), env(&[]), &Overrides::default()).unwrap();
     assert_eq!(config.check(), Ok(()));
     for key in keys() {
         let shown = key.split('.').try_fold(toml::Value::Table(table.clone()), |at, part| {

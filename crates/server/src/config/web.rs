@@ -56,6 +56,7 @@ mod tests {
             let overrides = Overrides { set: vec![(key.to_owned(), value.to_owned())], data_dir: None };
             let mut config = load(None, std::iter::empty(), &overrides).unwrap().dev("data".into());
             config.enable_dev_web();
+            config.listen.insecure = true;
             assert_eq!(
                 config.check().is_ok().then_some(config.listen.web.as_str()),
                 expected,

@@ -13,15 +13,6 @@ pub enum StartError {
         /// The error from the operating system.
         error: std::io::Error,
     },
-    /// A new node would be reachable from other hosts without authentication.
-    #[error(
-        "{why}. Refusing to initialize a node that other hosts can reach: configure [tls] and auth.mode \
-         = \"required\", or set listen.insecure = true to give all of them full access"
-    )]
-    Exposed {
-        /// The exposed port and the remedy.
-        why: String,
-    },
     /// A new node has an address that cannot work.
     #[error("cannot initialize the node: {0}")]
     Address(String),

@@ -1,9 +1,7 @@
-//! Binds the node's ports, and checks whether other hosts can reach them without authentication.
+//! Binds the node's ports.
 
 use super::error::StartError;
-use crate::config::{AuthMode, Config};
-use flotilla_broker::store::Expected;
-use flotilla_tls::Require;
+use crate::config::Config;
 use socket2::SockRef;
 use std::net::{SocketAddr, TcpListener};
 
@@ -24,8 +22,6 @@ pub struct Addresses {
     pub web: Option<SocketAddr>,
     /// The Kafka protocol, if the port is enabled.
     pub kafka: Option<SocketAddr>,
-    /// A named Kafka listener that is not on loopback.
-    pub remote_kafka: Option<SocketAddr>,
 }
 
 /// The bound sockets, which are not yet registered with a runtime.
@@ -60,7 +56,6 @@ pub(super) fn bind_all(config: &Config) -> Result<(Ports, Addresses), StartError
             kafka_at.push(at);
         }
     }
-    let remote_kafka = kafka_at.iter().skip(1).copied().find(|at| !at.ip().is_loopback());
     Ok((
         Ports { client, peer, http, web, kafka },
         Addresses {
@@ -69,7 +64,6 @@ pub(super) fn bind_all(config: &Config) -> Result<(Ports, Addresses), StartError
             http: http_at,
             web: web_at,
             kafka: kafka_at.first().copied(),
-            remote_kafka,
         },
     ))
 }
@@ -101,92 +95,8 @@ fn bind(key: &'static str, address: &str) -> Result<(TcpListener, SocketAddr), S
     Ok((listener, at))
 }
 
-/// Returns whether the node is exposed, and logs a warning if so. Refuses to initialize an exposed node.
-pub(super) fn check_exposure(
-    config: &Config,
-    at: &Addresses,
-    kafka: &[(&str, SocketAddr)],
-    expected: &Expected,
-) -> Result<bool, StartError> {
-    let mut reasons: Vec<String> = why_exposed(config, at).into_iter().map(str::to_owned).collect();
-    reasons.extend(kafka.iter().filter_map(|(name, address)| why_listener_exposed(config, name, *address)));
-    let Some(why) = reasons.first().cloned() else { return Ok(false) };
-    // Earlier versions did not have this check, so an existing node still starts.
-    if !config.listen.insecure && expected.makes_store() {
-        return Err(StartError::Exposed { why });
-    }
-    for why in reasons {
-        tracing::warn!(client = %at.client, peer = %at.peer, "{why}");
-    }
-    Ok(true)
-}
-
-/// Whether clients need a token or a certificate.
-pub(super) fn authenticates_clients(config: &Config) -> bool {
-    config.auth.mode == AuthMode::Required || config.tls.require == Require::Certificate
-}
-
-/// How the node is protected, for the health check `access`.
-pub(super) fn security_summary(config: &Config, at: &Addresses) -> String {
-    let authentication = match config.auth.mode {
-        AuthMode::Required => "authentication is required",
-        _ if authenticates_clients(config) => "a client certificate is required",
-        AuthMode::Optional => "authentication is optional",
-        AuthMode::Off => "authentication is off",
-    };
-    let scope = match [at.client, at.peer, at.http].map(is_loopback) {
-        [true, true, true] if at.web.into_iter().chain(at.kafka).chain(at.remote_kafka).all(is_loopback) => {
-            "; listening on loopback only"
-        }
-        [true, ..] => "; the client port is on loopback only",
-        _ => "",
-    };
-    let tls = match config.tls.require {
-        _ if !config.tls.is_on() => "off",
-        Require::None => "optional",
-        Require::Tls | Require::Certificate => "required",
-    };
-    let mut parts = vec![format!("{authentication}{scope}; TLS is {tls}")];
-    if !config.kafka.listeners.is_empty() {
-        parts.extend(config.kafka_security().iter().map(ToString::to_string));
-    }
-    parts.join("; ")
-}
-
 pub(super) fn is_loopback(address: SocketAddr) -> bool {
     address.ip().to_canonical().is_loopback()
-}
-
-/// Describes how other hosts get full access without authentication, and the remedy. `None` if they do not.
-fn why_exposed(config: &Config, at: &Addresses) -> Option<&'static str> {
-    if !authenticates_clients(config) && !is_loopback(at.client) {
-        return Some(
-            "authentication is not required and other hosts can reach the client port; set auth.mode = \
-             \"required\"",
-        );
-    }
-    if !authenticates_clients(config) && !at.web.is_none_or(is_loopback) {
-        return Some(
-            "authentication is not required and other hosts can reach the web port; set auth.mode = \
-             \"required\"",
-        );
-    }
-    // ACLs do not apply to the peer port.
-    let authenticates_nodes = config.tls.is_on() && config.tls.require != Require::None;
-    (!authenticates_nodes && !is_loopback(at.peer)).then_some(
-        "other hosts can reach the peer port and act as a node without authentication; enable TLS, with \
-         tls.require other than \"none\"",
-    )
-}
-
-fn why_listener_exposed(config: &Config, name: &str, address: SocketAddr) -> Option<String> {
-    let listener = config.listener_security(name);
-    (listener.is_open() && !is_loopback(address)).then(|| {
-        format!(
-            "authentication is not required and other hosts can reach the Kafka port {address}; set {} = \"refuse\"",
-            listener.key("anonymous")
-        )
-    })
 }
 
 #[cfg(test)]
@@ -195,48 +105,6 @@ mod tests {
     use std::collections::BTreeSet;
     use std::net::TcpStream;
     use std::time::Duration;
-
-    #[test]
-    fn a_node_is_exposed_if_other_hosts_reach_a_port_without_authentication() {
-        let [near, far] = ["127.0.0.1:1", "10.0.0.1:1"].map(|address| address.parse::<SocketAddr>().unwrap());
-        let exposed = |mode, require: Option<Require>, client, peer| {
-            let mut config = Config::default();
-            config.auth.mode = mode;
-            if let Some(require) = require {
-                config.tls = flotilla_tls::Config { certificate: "node.crt".into(), require, ..config.tls };
-            }
-            let at =
-                Addresses { client, peer, http: far, web: Some(near), kafka: Some(near), remote_kafka: None };
-            why_exposed(&config, &at).map(|why| why.starts_with("authentication is not required"))
-        };
-        let at = Addresses {
-            client: near,
-            peer: near,
-            http: near,
-            web: Some(far),
-            kafka: None,
-            remote_kafka: None,
-        };
-        assert!(why_exposed(&Config::default(), &at).unwrap().contains("the web port"));
-        let mut config = Config::default();
-        config.kafka.listeners.entry("outside".to_owned()).or_default().anonymous =
-            Some(crate::config::Anonymous::Refuse);
-        assert!(
-            why_listener_exposed(&config, "", far).unwrap().contains("kafka.listeners.default.anonymous")
-        );
-        assert_eq!(why_listener_exposed(&config, "", near), None);
-        assert_eq!(why_listener_exposed(&config, "outside", far), None);
-        let (clients, nodes) = (Some(true), Some(false));
-        for mode in [AuthMode::Off, AuthMode::Optional] {
-            assert_eq!(exposed(mode, Some(Require::Tls), far, far), clients);
-            assert_eq!(exposed(mode, Some(Require::Certificate), far, far), None);
-            assert_eq!(exposed(mode, None, near, near), None);
-        }
-        assert_eq!(exposed(AuthMode::Required, None, far, far), nodes);
-        assert_eq!(exposed(AuthMode::Required, Some(Require::None), far, far), nodes);
-        assert_eq!(exposed(AuthMode::Required, Some(Require::Tls), far, far), None);
-        assert_eq!(exposed(AuthMode::Required, None, far, near), None);
-    }
 
     #[test]
     fn a_burst_of_connections_waits_to_be_accepted() {

@@ -319,14 +319,7 @@ fn own_spec(config: &Config) -> Result<NodeSpec, StartError> {
     if let Some(problem) = config.address_problems().into_iter().find(|problem| problem.is_error) {
         return Err(StartError::Address(problem.message));
     }
-    let (sockets, addresses) = ports::bind_all(config)?;
-    // An interrupted restore has passed this check, and its directory has a store.
-    ports::check_exposure(
-        config,
-        &addresses,
-        &sockets.kafka_addresses(),
-        &Startup::InitAll.expected(config),
-    )?;
+    let (_, addresses) = ports::bind_all(config)?;
     Ok(start::own_spec(config, &addresses))
 }
 

@@ -88,7 +88,10 @@ pub(super) fn serve_probes(
 ) -> Result<JoinSet<()>, StartError> {
     let socket = TcpListener::from_std(socket).map_err(StartError::system)?;
     let (tls, limit) = (context.acceptor(Port::Http), context.http_connections);
-    let (pages, phases, clock) = (context.pages.clone(), context.phases.clone(), Arc::clone(&context.clock));
+    // Prometheus and probes on other hosts may use any name.
+    let is_local = ports::is_loopback(socket.local_addr().map_err(StartError::system)?);
+    let pages = context.pages.clone().router(is_local.then(|| context.config.web_hosts()));
+    let (phases, clock) = (context.phases.clone(), Arc::clone(&context.clock));
     let mut probes = JoinSet::new();
     probes.spawn(http::serve(socket, context.identity(Port::Http), tls, limit, pages, phases, clock));
     Ok(probes)
@@ -126,7 +129,7 @@ pub(super) async fn serve_clients(
     settings.listener.tls = context.acceptor(Port::Client);
     settings.identity = Some(context.identity(Port::Client));
     settings.kafka_address.clone_from(&context.kafka_address);
-    settings.listener.ends_with_certificate = ports::authenticates_clients(config);
+    settings.listener.ends_with_certificate = config.authenticates_clients();
     settings.listener.on_closed = OnClosed::call({
         let broker = Arc::clone(broker);
         move |remote| broker.client_closed(&remote.to_string())
@@ -228,17 +231,10 @@ pub(super) fn serve_web(
         name: "web",
         connections: config.limits.web_connections,
         tls: context.acceptor(Port::Web),
-        ends_with_certificate: ports::authenticates_clients(config),
+        ends_with_certificate: config.authenticates_clients(),
         ..listener::Settings::client(&config.limits)
     };
     let address = socket.local_addr().map_err(StartError::system)?;
-    if config.serves_api() && !ports::is_loopback(address) && !ports::authenticates_clients(config) {
-        tracing::warn!(
-            web = %address,
-            "other hosts can send and read records over HTTP without authentication; set auth.mode = \"required\" or \
-             listen.api = false"
-        );
-    }
     let service = web::Service {
         broker: Arc::clone(broker),
         authenticator,
@@ -263,18 +259,11 @@ pub(super) fn serve_web(
 }
 
 fn create_console(context: &Context, broker: &Arc<Broker>, address: SocketAddr) -> Console {
-    let (config, is_local) = (&context.config, ports::is_loopback(address));
-    if !is_local && !ports::authenticates_clients(config) {
-        tracing::warn!(
-            web = %address,
-            "other hosts can read the cluster's data in the web console without authentication; set auth.mode = \
-             \"required\" or listen.console = false"
-        );
-    }
+    let config = &context.config;
     let settings = flotilla_console::Settings {
         accepts_tokens: config.auth.mode != AuthMode::Off,
         hash_token: crate::auth::hash,
-        allows_anonymous_actions: is_local,
+        allows_anonymous_actions: ports::is_loopback(address),
         port: address.port(),
         deadline: config.limits.deadline,
         jaeger_url: config.telemetry.traces.jaeger_base().ok().flatten().map(Arc::from),

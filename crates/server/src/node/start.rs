@@ -45,7 +45,11 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     // With `join`, an empty directory gets a store without --init.
     let expected =
         if config.join.is_empty() { startup.expected(config) } else { Startup::InitAll.expected(config) };
-    let is_exposed = ports::check_exposure(config, &addresses, &bound, &expected)?;
+    let exposures = config.exposures();
+    for exposure in &exposures {
+        tracing::warn!("{exposure}");
+    }
+    let is_exposed = exposures.iter().any(|exposure| exposure.has_full_access);
     advertised::check(config, &own_spec(config, &addresses), addresses.client, expected.makes_store())
         .await?;
     let clients = ClientPorts::new(&sockets).map_err(StartError::system)?;
@@ -89,7 +93,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
         broker.open_client_quotas();
     }
     broker.advertise_kafka(context.kafka_address.clone());
-    broker.set_security_summary(ports::security_summary(config, &addresses));
+    broker.set_security_summary(config.security_summary());
     let mut shared = config.shared_settings();
     // A leader's read lease relies on the timeout of its followers.
     shared.insert("raft.election_min_ms".to_owned(), config.raft.election_min_ms.to_string());

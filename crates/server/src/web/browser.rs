@@ -3,9 +3,7 @@
 use super::error::{Code, Error};
 use axum::response::Response;
 use http::request::Parts;
-use http::uri::Authority;
 use http::{HeaderValue, Method, header};
-use std::net::IpAddr;
 
 /// Requires a known host, and the same origin for a change. A request without these headers is not from a browser.
 pub(super) fn check(head: &Parts, hosts: &[String]) -> Result<(), Error> {
@@ -19,14 +17,7 @@ pub(super) fn check(head: &Parts, hosts: &[String]) -> Result<(), Error> {
 }
 
 pub(super) fn check_host(head: &Parts, hosts: &[String]) -> Result<(), Error> {
-    if let Some(host) = text(head, "host")
-        && !is_known(host, hosts)
-    {
-        let message =
-            format!("host {host:.260} is not a known name of this node; add the name to listen.web_hosts");
-        return Err(Error::new(Code::UnknownHost, message));
-    }
-    Ok(())
+    crate::host::check(&head.headers, hosts).map_err(|message| Error::new(Code::UnknownHost, message))
 }
 
 /// Whether a browser reports that a page of this origin made the request.
@@ -65,12 +56,4 @@ pub(super) fn protect(mut response: Response) -> Response {
 
 fn text<'a>(head: &'a Parts, name: &str) -> Option<&'a str> {
     head.headers.get(name).map(|value| value.to_str().unwrap_or_default())
-}
-
-/// An IP address cannot be rebound, and the port may be mapped, so neither is compared.
-fn is_known(authority: &str, hosts: &[String]) -> bool {
-    let Ok(authority) = authority.parse::<Authority>() else { return false };
-    let host = authority.host().trim_end_matches('.');
-    host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-        || hosts.iter().any(|known| known == "*" || known.trim_end_matches('.').eq_ignore_ascii_case(host))
 }

@@ -4,7 +4,7 @@ use crate::identity::Exclusion;
 use flotilla_types::{NodeId, StoreId};
 use std::time::Duration;
 
-/// How long the other nodes must be unreachable before a bare `--init` creates a cluster with a majority.
+/// How long the other nodes must be unreachable before `--init=majority` creates a cluster.
 pub(super) const MAJORITY_AFTER: Duration = Duration::from_secs(30);
 /// How long a node with a store waits for peers that are opening theirs, and may then expose it as an old copy.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -17,7 +17,7 @@ const MISSING_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) enum Directory {
     /// With `--init=all`.
     Empty,
-    /// With a bare `--init`.
+    /// With `--init=majority`.
     EmptyWithMajority,
     /// Empty, without `--init`. To proceed is to refuse the directory.
     Missing,

@@ -150,6 +150,7 @@ pub(super) async fn start(home: &std::path::Path, change: fn(&mut Config)) -> Ve
         };
         "127.0.0.1:0".clone_into(&mut config.listen.kafka);
         let broker = &mut config.broker;
+        broker.store_baggage = true;
         (broker.plan_interval, broker.balancer.enabled, broker.groups.coordinators) =
             (Duration::from_millis(100), false, 1);
         change(&mut config);

@@ -20,7 +20,7 @@ fn edit(file: &Path, from: &str, to: &str) {
 #[tokio::test]
 async fn every_file_that_a_start_reads_is_checked() {
     type Change = fn(&Path, &Certificates);
-    let changes: [(Change, &str); 17] = [
+    let changes: [(Change, &str); 18] = [
         (|_, _| {}, ""),
         (|_, ours| drop(ours.node("own", Require::Tls)), ""),
         (|at, _| edit(&at.join("node.toml"), "node_id = 1", "node_id = 1\nrack = 'a'"), ""),
@@ -38,6 +38,7 @@ async fn every_file_that_a_start_reads_is_checked() {
             "listen.client and listen.http both use port 7001",
         ),
         (|at, _| edit(&at.join("node.toml"), "127.0.0.1:7003", "0.0.0.0:7002"), "both use port 7002"),
+        (|at, _| edit(&at.join("node.toml"), "127.0.0.1:7001", "0.0.0.0:7001"), "listen.insecure"),
         (
             |at, _| edit(&at.join("node.toml"), "127.0.0.1:7002", "127.0.0.1:7005"),
             "still connect to own:7002",
