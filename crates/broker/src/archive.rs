@@ -14,6 +14,7 @@
 //! | `retirement` | every node | makes the cluster read-only for a failover, and has its last point written |
 //! | `retention`, `sweep` | the controller's leader | decide which points expire, and delete their objects |
 //! | `replay`, `verify`, `restore` | any node, or offline | read a restore point |
+//! | `restrictions` | a restore, and the controller's leader | finds the access that was withdrawn after a point |
 //! | `findings` | the controller's leader | stores the damage that was found, and verifies points regularly |
 //!
 //! The bucket stores what a new replica receives: a checkpoint, the log entries after it, and the chunks. No feature
@@ -34,6 +35,7 @@ mod piece;
 mod point;
 mod replay;
 pub mod restore;
+mod restrictions;
 pub(crate) mod retention;
 pub(crate) mod retirement;
 mod rounds;
@@ -49,6 +51,7 @@ mod verify;
 
 pub use error::Error;
 pub use point::{PointSummary, late_after};
+pub use restrictions::Restriction;
 pub use state::Failover;
 pub use status::{ArchiveStatus, PointPage, RestoreStatus};
 pub use verify::VerifyPage;

@@ -16,6 +16,7 @@
 
 pub mod cluster;
 pub(crate) mod finish;
+mod later;
 mod losses;
 mod replica;
 mod seeding;

@@ -166,6 +166,17 @@ impl Archiver {
         Ok(())
     }
 
+    /// Makes a retired cluster write another last point, unless its successor has already restored one.
+    pub(super) async fn require_new_last_point(&self) -> Result<(), Error> {
+        let _turn = self.retirement_turn.lock().await;
+        if let Some(retirement) =
+            self.retirement()?.filter(|of| of.last_point.is_some() && of.successor.is_none())
+        {
+            self.set_retirement(Some(Retirement { last_point: None, ..retirement })).await?;
+        }
+        Ok(())
+    }
+
     /// The last restore point of a retired cluster. No further one is written, and none expires.
     pub(super) fn last_point(&self) -> Option<u64> {
         self.retirement().ok()??.last_point

@@ -7,9 +7,10 @@ use super::findings::{VERIFICATION, Verification};
 use super::identity::{CONFLICT, FindObjects, Witness, exist};
 use super::point::{self, Point, RemovedTopic, ShardBackup};
 use super::upload::{UPLOAD_TIMEOUT, UploadShards, Uploaded};
-use super::{Archiver, Error, state};
+use super::{Archiver, Error, restrictions, state};
 use crate::admin::dead_letters;
 use crate::core::objects::Objects;
+use flotilla_machine::controller::Access;
 use flotilla_store::PutMode;
 use flotilla_types::{FeatureLevel, ShardId, Term, TimestampMs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,7 @@ impl Archiver {
         // The last point, and the term in which this node wrote it.
         let mut previous: Option<(Term, Point)> = None;
         let (mut due, mut backoff) = (clock.monotonic(), BACKOFF_MIN);
+        let mut access: Option<Access> = None;
         loop {
             let wait = due.since(clock.monotonic()).min(CHECK_INTERVAL);
             if tokio::time::timeout(wait, self.point_requested.notified()).await.is_ok() {
@@ -36,9 +38,12 @@ impl Archiver {
             let controller =
                 self.core.led(ShardId::CONTROLLER).filter(|_| self.core.has_level(FeatureLevel::V0_2));
             let Some(term) = controller.map(|shard| shard.leadership().term) else {
-                (previous, due) = (None, started.plus(CHECK_INTERVAL));
+                (previous, access, due) = (None, None, started.plus(CHECK_INTERVAL));
                 continue;
             };
+            if Box::pin(self.notice_restrictions(&mut access)).await.unwrap_or(false) {
+                due = started;
+            }
             if self.last_point().is_some() {
                 due = started.plus(CHECK_INTERVAL);
             }
@@ -72,6 +77,23 @@ impl Archiver {
             }
             previous = result.ok().map(|point| (term, point));
         }
+    }
+
+    /// Updates `known`, and returns whether access was withdrawn since then. That needs a point at once, because a restore
+    /// keeps only the restrictions that the archive has.
+    async fn notice_restrictions(&self, known: &mut Option<Access>) -> Result<bool, Error> {
+        let changed = self.core.read_controller(|controller| {
+            (known.as_ref() != Some(controller.access())).then(|| controller.access().clone())
+        })?;
+        let Some(current) = changed else { return Ok(false) };
+        let now = self.core.clock.wall();
+        let is_restricted =
+            known.as_ref().is_some_and(|earlier| !restrictions::between(earlier, &current, now).is_empty());
+        if is_restricted {
+            self.require_new_last_point().await?;
+        }
+        *known = Some(current);
+        Ok(is_restricted)
     }
 
     /// Sets `has_failed` if the point is partial because a node could not upload.

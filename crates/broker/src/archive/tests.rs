@@ -11,6 +11,7 @@ mod parked;
 mod points;
 mod repairs;
 mod restores;
+mod restrictions;
 mod site;
 mod standby;
 mod tiering;

@@ -143,12 +143,6 @@ pub(super) async fn finish(session: &Session, arguments: FinishArguments) -> Res
     let admin = session.client().await?.admin();
     let mut report = admin.finish_restore(topic, force, true).await?;
     report.expiring.iter().for_each(|expiring| warn(&expiry_warning(expiring)));
-    if topic.is_none() {
-        warn(&format!(
-            "tokens, passwords and ACLs that were revoked after {} are valid again; revoke them again",
-            rfc3339(report.restore.time)
-        ));
-    }
     if !dry_run {
         if let Some(first) = report.expiring.iter().find(|expiring| expiring.all_records) {
             confirm(&format!("let retention delete all restored records of topic {}", first.topic), yes)?;

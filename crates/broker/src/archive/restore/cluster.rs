@@ -1,11 +1,13 @@
 //! Restores a whole cluster into the store of its first node, which has never run.
 
+use super::later::{self, restrictions_after};
 use super::losses::salvage;
 use super::replica::{Target, Written, stored_state};
 use super::selection::{Search, find_cluster, with_remedies};
 use super::{Coordinators, RETRY_TIME, SHARDS_AT_ONCE, restored_term};
 use crate::archive::point::Point;
 use crate::archive::replay::{Archive, Source, write};
+use crate::archive::restrictions::{self, Restriction};
 use crate::archive::state::{self, ClusterRestore, Failover, Predecessor};
 use crate::archive::verify::Depth;
 use crate::archive::{Error, PointSummary, VERIFY_BYTES, setting};
@@ -61,6 +63,10 @@ pub struct ClusterPlan {
     pub origin: Option<ClusterId>,
     /// The shards that are outdated or absent, and the offsets of lost chunks.
     pub losses: Vec<String>,
+    /// The access that was withdrawn after the point, and stays withdrawn.
+    pub restrictions: Vec<Restriction>,
+    /// The errors of the later objects that may have further restrictions.
+    pub unreadable: Vec<String>,
     /// The number of a later point that was skipped because it is partial.
     pub skipped_partial: Option<u64>,
     /// The source's `archive.interval`, if the point records it.
@@ -117,7 +123,7 @@ pub async fn plan(bucket: Arc<dyn Bucket>, request: RestoreCluster) -> Result<Cl
     let (objects, numbers) = find_cluster(&bucket, cluster).await?;
     let (pool, budget) = (Pool::in_place(Metrics::default()), Budget::new(VERIFY_BYTES));
     let archive = Archive { objects: &objects, pool: &pool, budget: &budget };
-    let mut search = Search::new(archive, numbers, at, accepts_loss).await?;
+    let mut search = Search::new(archive, numbers.clone(), at, accepts_loss).await?;
     let newest = search.next(&|_| Ok(())).await?;
     let skipped = search.skipped.first().map_or(String::new(), |why| format!("; {why}"));
     let newest = newest.ok_or_else(|| no_point(&objects, at, &skipped))?;
@@ -136,6 +142,8 @@ pub async fn plan(bucket: Arc<dyn Bucket>, request: RestoreCluster) -> Result<Cl
             stored.shards.keys().copied().filter(|shard| *shard != ShardId::CONTROLLER).collect();
         losses.extend(salvage(archive, &mut stored, &shards, Depth::Indexes).await?);
     }
+    let newer: Vec<u64> = numbers.into_iter().filter(|number| *number > stored.number).collect();
+    let (restrictions, unreadable) = restrictions_after(archive.at(&stored), newer).await?;
     Ok(ClusterPlan {
         source: objects.cluster(),
         origin: stored.origin,
@@ -148,6 +156,8 @@ pub async fn plan(bucket: Arc<dyn Bucket>, request: RestoreCluster) -> Result<Cl
             .map(|topic| topic.name.clone())
             .collect(),
         losses,
+        restrictions,
+        unreadable,
         skipped_partial,
         interval: stored.interval_ms.map(Duration::from_millis),
         objects: objects.retrying_for(RETRY_TIME),
@@ -273,9 +283,7 @@ impl ClusterPlan {
             }
         }
         let (controller, coordinators) =
-            try_join(source.replay(ShardId::CONTROLLER), write_coordinators(source, target, first)).await?;
-        let absent = || Error::Refused("the restore point has no state of the controller".to_owned());
-        let controller = controller.ok_or_else(absent)?.state;
+            try_join(later::controller(source), write_coordinators(source, target, first)).await?;
         let (progress, ends) = write_partitions(source, target, first, &coordinators, on_progress).await?;
         for (&shard, state) in &coordinators.states {
             let markers = coordinators.markers(shard, state);
@@ -315,6 +323,7 @@ impl ClusterPlan {
             settings.insert(state::PREDECESSORS.name.to_owned(), Some(setting::encode(&predecessors)));
         }
         let cluster = RestoredCluster { id: identity.cluster, node, store: identity.store, settings };
+        restrictions::apply(&mut state, &self.restrictions)?;
         state.restore_controller(seed.term, &cluster).map_err(|broken| Error::Refused(broken.to_string()))?;
         write(store, seed.vote()).await?;
         write(store, seed.snapshot(&state).expect("the restore has extended the chain")).await

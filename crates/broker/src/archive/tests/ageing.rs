@@ -29,7 +29,7 @@ async fn the_requests_of_a_restore_do_not_grow_with_the_points_or_the_seals() {
         assert_eq!(read_restored(&bucket).await, written);
         let reads = record_reads(&bucket, LATENCY);
         restore_store(&bucket, RestoreCluster::default(), 8).await.unwrap();
-        assert!(reads.lock().len() <= 25, "{:#?}", reads.lock());
+        assert!(reads.lock().len() <= 26, "{:#?}", reads.lock());
     }
 }
 

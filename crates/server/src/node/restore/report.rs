@@ -2,6 +2,7 @@
 
 use crate::config::Config;
 use crate::output;
+use crate::telemetry::escape;
 use flotilla_broker::NodeSpec;
 use flotilla_broker::archive::restore::cluster::{ClusterPlan, RestoreProgress};
 use flotilla_broker::store::Identity;
@@ -38,13 +39,17 @@ pub(super) fn plan(plan: &ClusterPlan) -> String {
     for topic in &plan.empty_topics {
         text += &format!("\nTopic {topic} was excluded from the archive, and is restored empty.");
     }
+    for restriction in &plan.restrictions {
+        text += &format!("\nLater restriction: {}", escape(&restriction.to_string(), usize::MAX));
+    }
+    for why in &plan.unreadable {
+        text += &format!("\nRepeat the most recent revocations, because {}", escape(why, usize::MAX));
+    }
     text + &losses(plan.losses.iter())
 }
 
 fn losses<'a>(losses: impl Iterator<Item = &'a String>) -> String {
-    losses.fold(String::new(), |text, loss| {
-        text + "\nData loss: " + &crate::telemetry::escape(loss, usize::MAX)
-    })
+    losses.fold(String::new(), |text, loss| text + "\nData loss: " + &escape(loss, usize::MAX))
 }
 
 pub(super) fn progress(progress: &RestoreProgress, plan: &ClusterPlan, elapsed: Duration) {
