@@ -25,8 +25,8 @@ pub struct Global {
     /// Profile to use instead of the current profile
     #[arg(long, global = true, value_name = "NAME", help_heading = "Connection options")]
     pub profile: Option<String>,
-    /// Override a setting for this command: endpoints, forward, token_file, cafile, cert, cert_key, connect_timeout,
-    /// call_timeout, idle_retry_period, otlp or trace_ratio. Can be repeated
+    /// Override a setting for this command: endpoints, forward, token_file, cafile, cert, cert_key, allow_plaintext,
+    /// connect_timeout, call_timeout, idle_retry_period, otlp or trace_ratio. Can be repeated
     #[arg(short = 'X', global = true, value_name = "KEY=VALUE", help_heading = "Connection options")]
     pub set: Vec<String>,
     /// File containing the bearer token
@@ -42,6 +42,9 @@ pub struct Global {
     /// PEM file of the client certificate's private key [default: the --cert file]
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "TLS options")]
     pub cert_key: Option<String>,
+    /// Send the token without TLS to other hosts, where it can be intercepted
+    #[arg(long, global = true, help_heading = "TLS options")]
+    pub allow_plaintext: bool,
     /// Do not print progress to stderr
     #[arg(long, global = true, help_heading = "Output options")]
     pub no_progress: bool,
@@ -74,6 +77,7 @@ impl Global {
             cert,
             cert_key,
             forward,
+            allow_plaintext,
             no_progress: _,
             otlp,
             trace_ratio,
@@ -93,6 +97,7 @@ impl Global {
         let keys = set.iter().map(|setting| format!("-X {}", setting.split('=').next().unwrap_or_default()));
         flags
             .chain(forward.then_some("--forward"))
+            .chain(allow_plaintext.then_some("--allow-plaintext"))
             .chain(verbose.then_some("--verbose"))
             .map(str::to_owned)
             .chain(keys)
@@ -112,8 +117,9 @@ impl Global {
         ];
         let named = named.into_iter().filter_map(|(flag, value)| Some((flag, value.as_ref()?)));
         let all = named.chain(self.set.iter().map(|setting| ("-X", setting)));
-        let forward = if self.forward { " --forward" } else { "" };
-        all.fold(forward.to_owned(), |text, (flag, value)| format!("{text} {}", shell::option(flag, value)))
+        let flags = [(self.forward, " --forward"), (self.allow_plaintext, " --allow-plaintext")];
+        let flags: String = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();
+        all.fold(flags, |text, (flag, value)| format!("{text} {}", shell::option(flag, value)))
     }
 }
 

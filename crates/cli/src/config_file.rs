@@ -14,6 +14,7 @@
 
 use crate::args::list;
 use crate::exit::Failed;
+use flotilla_types::endpoint;
 use flotilla_types::file::{FileKind, check_toml};
 use flotilla_types::text::{abbreviate, lookalike_hint};
 use serde::de::Error as _;
@@ -59,6 +60,9 @@ pub struct Profile {
     /// File of the client certificate's private key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cert_key: Option<String>,
+    /// Whether the token may be sent without TLS to other hosts.
+    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    pub allow_plaintext: bool,
     /// Jaeger's query API, `http://host:port`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jaeger: Option<String>,
@@ -68,6 +72,16 @@ pub struct Profile {
     /// Fraction of batches and requests to trace, from 0 to 1.
     #[serde(default, deserialize_with = "number", skip_serializing_if = "Option::is_none")]
     pub trace_ratio: Option<f64>,
+}
+
+impl Profile {
+    /// Whether all of `endpoints` are its own. A profile without any stands for the default endpoint.
+    pub(crate) fn has_endpoints(&self, endpoints: &[String]) -> bool {
+        let default = [endpoint::DEFAULT.to_owned()];
+        let own = if self.endpoints.is_empty() { default.as_slice() } else { self.endpoints.as_slice() };
+        let address = |text: &str| endpoint::parse(text).ok().map(|(address, _)| address.to_lowercase());
+        endpoints.iter().all(|given| own.iter().any(|known| address(known) == address(given)))
+    }
 }
 
 /// Accepts a list, or a comma-separated string as for `--endpoints`: `"a:7401,b:7401"`.

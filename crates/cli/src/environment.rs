@@ -14,6 +14,7 @@ pub(crate) const VARIABLES: &[(&str, &str)] = &[
     ("FLOTILLA_CAFILE", "Default for --cafile"),
     ("FLOTILLA_CERT", "Default for --cert"),
     ("FLOTILLA_CERT_KEY", "Default for --cert-key"),
+    ("FLOTILLA_ALLOW_PLAINTEXT", "Default for --allow-plaintext: true or false"),
     ("FLOTILLA_OTLP", "Default for --otlp"),
     ("FLOTILLA_TRACE_RATIO", "Default for --trace-ratio"),
     ("FLOTILLA_JAEGER", "Default for the --jaeger option of `flotilla trace`"),

@@ -28,7 +28,7 @@ pub enum Command {
     /// Create or update a profile
     ///
     /// The profile stores the values of the global options --endpoints, --forward, --token-file, --cafile, --cert,
-    /// --cert-key, --otlp and --trace-ratio.
+    /// --cert-key, --allow-plaintext, --otlp and --trace-ratio.
     Create {
         /// Profile name
         #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -125,6 +125,7 @@ fn changed(session: &Session, name: &str, known: Profile, jaeger: Option<String>
         cafile: whole(tls.ca)?,
         cert: whole(tls.certificate)?,
         cert_key: whole(tls.key)?,
+        allow_plaintext: options.allow_plaintext,
         jaeger,
         otlp: traces.otlp,
         trace_ratio: traces.ratio,

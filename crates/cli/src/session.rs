@@ -9,7 +9,7 @@ use crate::warnings::warn;
 use flotilla_client::traces::{Exporter, Origin, Span, SpanSink, Traces};
 use flotilla_client::{Client, Options, Tls, Token};
 use flotilla_types::time::SystemClock;
-use flotilla_types::{Clock, endpoint};
+use flotilla_types::{Clock, Reason};
 use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ pub struct TraceSettings {
 /// `service.name` of this command's spans.
 const SERVICE: &str = "flotilla-cli";
 /// What `-X` takes.
-const SETTINGS: &str = "endpoints, forward, token_file, cafile, cert, cert_key, connect_timeout, call_timeout, idle_retry_period, otlp, trace_ratio";
+const SETTINGS: &str = "endpoints, forward, token_file, cafile, cert, cert_key, allow_plaintext, connect_timeout, call_timeout, idle_retry_period, otlp, trace_ratio";
 
 impl Session {
     /// Reads nothing yet.
@@ -146,13 +146,7 @@ impl Session {
             options.connect_timeout = timeout;
         }
         self.idle_retry_period()?; // an invalid value must fail before a reader joins its group
-        let default = || vec![DEFAULT_ENDPOINT.to_owned()];
-        let typed = self.set("endpoints")?.or_else(|| self.global.endpoints.clone());
-        let variable = self.environment.get("FLOTILLA_ENDPOINTS").map(list);
-        // A profile without nodes stands for the default ones, not for those of the environment.
-        let of =
-            |profile: Profile| Some(if profile.endpoints.is_empty() { default() } else { profile.endpoints });
-        let endpoints = self.setting(typed.as_deref().map(list), variable, of)?.unwrap_or_else(default);
+        let endpoints = self.endpoints()?;
         if endpoints.is_empty() {
             return Err(Failed::Usage("the list of endpoints is empty".to_owned()));
         }
@@ -162,28 +156,57 @@ impl Session {
             .map_err(Failed::Usage)?;
         options.token = self.token()?;
         options.tls = self.tls()?;
+        let (typed, variable) = self.flag("allow_plaintext", self.global.allow_plaintext)?;
+        options.allow_plaintext =
+            self.credential(typed, variable, |profile| Some(profile.allow_plaintext))?.unwrap_or(false);
         Ok((endpoints, options))
     }
 
-    /// Whether the client uses only the endpoints.
-    pub(crate) fn is_forwarding(&self) -> Result<bool, Failed> {
+    fn endpoints(&self) -> Result<Vec<String>, Failed> {
+        let default = || vec![DEFAULT_ENDPOINT.to_owned()];
+        let typed = self.set("endpoints")?.or_else(|| self.global.endpoints.clone());
+        let variable = self.environment.get("FLOTILLA_ENDPOINTS").map(list);
+        // A profile without nodes stands for the default ones, not for those of the environment.
+        let of =
+            |profile: Profile| Some(if profile.endpoints.is_empty() { default() } else { profile.endpoints });
+        Ok(self.setting(typed.as_deref().map(list), variable, of)?.unwrap_or_else(default))
+    }
+
+    /// Like [`Self::setting`], but a profile's value applies only to its own endpoints, unless the command names the profile.
+    fn credential<T>(
+        &self,
+        typed: Option<T>,
+        variable: Option<T>,
+        of: impl Fn(Profile) -> Option<T>,
+    ) -> Result<Option<T>, Failed> {
+        let (is_named, endpoints) =
+            (self.global.profile.is_some() || self.changed.is_some(), self.endpoints()?);
+        self.setting(typed, variable, |profile| {
+            if is_named || profile.has_endpoints(&endpoints) { of(profile) } else { None }
+        })
+    }
+
+    /// The values of a boolean setting on the command line and in the environment.
+    fn flag(&self, key: &str, is_given: bool) -> Result<(Option<bool>, Option<bool>), Failed> {
         let parse = |text: &str| match text.to_ascii_lowercase().as_str() {
             "true" | "1" => Ok(true),
             "false" | "0" => Ok(false),
             _ => Err(format!("{text:?} is not true or false")),
         };
         let typed = self
-            .set("forward")?
+            .set(key)?
             .as_deref()
             .map(parse)
             .transpose()
-            .map_err(|why| Failed::Usage(format!("-X forward: {why}")))?;
-        let variable = self.environment.parse("FLOTILLA_FORWARD", parse)?;
-        let forwarding =
-            self.setting(typed.or(self.global.forward.then_some(true)), variable, |profile| {
-                Some(profile.forward)
-            })?;
-        Ok(forwarding.unwrap_or(false))
+            .map_err(|why| Failed::Usage(format!("-X {key}: {why}")))?;
+        let variable = self.environment.parse(&format!("FLOTILLA_{}", key.to_uppercase()), parse)?;
+        Ok((typed.or(is_given.then_some(true)), variable))
+    }
+
+    /// Whether the client uses only the endpoints.
+    pub(crate) fn is_forwarding(&self) -> Result<bool, Failed> {
+        let (typed, variable) = self.flag("forward", self.global.forward)?;
+        Ok(self.setting(typed, variable, |profile| Some(profile.forward))?.unwrap_or(false))
     }
 
     /// The token that says who calls, if anything has one or names its file. An empty name is none. The token itself is
@@ -192,7 +215,7 @@ impl Session {
         let file = |name: String| Token::File(path(name));
         let typed = self.set("token_file")?.or_else(|| self.global.token_file.clone());
         let variable = self.environment.get("FLOTILLA_TOKEN").map(|text| Token::Text(text.to_owned()));
-        let token = self.setting(typed.map(file), variable, |profile| profile.token_file.map(file))?;
+        let token = self.credential(typed.map(file), variable, |profile| profile.token_file.map(file))?;
         Ok(token.filter(|token| !matches!(token, Token::File(file) if file.as_os_str().is_empty())))
     }
 
@@ -201,7 +224,11 @@ impl Session {
         let file = |key: &str, typed: Option<&String>, of: fn(Profile) -> Option<String>| {
             let typed = self.set(key)?.or_else(|| typed.cloned());
             let variable = self.environment.get(&format!("FLOTILLA_{}", key.to_uppercase()));
-            let file = self.setting(typed, variable.map(str::to_owned), of)?;
+            let variable = variable.map(str::to_owned);
+            let file = match key {
+                "cafile" => self.setting(typed, variable, of)?,
+                _ => self.credential(typed, variable, of)?,
+            };
             Ok::<_, Failed>(file.filter(|file| !file.is_empty()).map(path))
         };
         let Global { cafile, cert, cert_key, .. } = &self.global;
@@ -253,9 +280,8 @@ impl Session {
     /// Connects. Commands with their own `--verbose` output disable `prints_ids`.
     pub(crate) async fn connect(&self, prints_ids: bool) -> Result<Client, Failed> {
         let (endpoints, mut options) = self.settings()?;
-        if options.token.is_some() && options.tls.is_none() && !self.is_terse {
-            warn_of_plain_text(&endpoints);
-        }
+        let has_credentials =
+            options.token.is_some() || options.tls.as_ref().is_some_and(|tls| tls.certificate.is_some());
         let traces = self.traces()?;
         let exporter = self.exporter(&traces)?;
         if *self.is_traced.get_or_init(|| traces.is_enabled || exporter.is_some()) {
@@ -263,10 +289,32 @@ impl Session {
             let sink = Arc::new(Sink { exporter: exporter.map(Exporter::sink), prints_ids });
             options.traces = Traces::to(sink).ratio(ratio.unwrap_or(1.0)).client_id("flotilla");
         }
-        if self.is_forwarding()? {
-            return Ok(Client::connect_with_forwarding(endpoints, options).await?);
+        let connected = if self.is_forwarding()? {
+            Client::connect_with_forwarding(endpoints, options).await
+        } else {
+            Client::connect(endpoints, options).await
+        };
+        let is_refused =
+            connected.as_ref().is_err_and(|error| error.reason() == Some(Reason::Unauthenticated));
+        if is_refused
+            && !has_credentials
+            && !self.is_terse
+            && let Some(name) = self.withholding_profile()
+        {
+            warn(&format!(
+                "the credentials of profile {name} are only for its endpoints; pass --profile to send them to others"
+            ));
         }
-        Ok(Client::connect(endpoints, options).await?)
+        Ok(connected?)
+    }
+
+    /// The profile in use, if it has credentials that do not apply to the endpoints.
+    fn withholding_profile(&self) -> Option<String> {
+        let all = Profiles::read().ok()?;
+        let name = self.profile_name().or(all.current.as_deref())?;
+        let profile = all.profiles.get(name).filter(|_| self.global.profile.is_none())?;
+        let has_credentials = profile.token_file.is_some() || profile.cert.is_some();
+        (has_credentials && !profile.has_endpoints(&self.endpoints().ok()?)).then(|| name.to_owned())
     }
 
     /// The exporter that all clients of this command share, if there is a collector.
@@ -374,17 +422,6 @@ fn warn_about_tls_files(files: &Tls) {
     });
 }
 
-/// Says once if others can read the token on its way.
-fn warn_of_plain_text(endpoints: &[String]) {
-    static ONCE: Once = Once::new();
-    let has_tls = |typed: &String| endpoint::parse(typed).is_ok_and(|(_, tls)| tls);
-    if !endpoints.iter().any(has_tls) && !endpoints.iter().all(|typed| endpoint::is_loopback(typed)) {
-        ONCE.call_once(|| {
-            warn("the token is sent without TLS and can be intercepted");
-        });
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -413,12 +450,13 @@ mod tests {
                 profile,
                 jaeger,
                 session.is_forwarding().unwrap(),
+                options.allow_plaintext,
             )
         };
         for &(name, _) in VARIABLES.iter().filter(|(name, _)| name.starts_with("FLOTILLA_")) {
             let value = match name {
                 "FLOTILLA_TRACE_RATIO" => "0.5",
-                "FLOTILLA_FORWARD" => "true",
+                "FLOTILLA_FORWARD" | "FLOTILLA_ALLOW_PLAINTEXT" => "true",
                 _ => "a:1",
             };
             assert_ne!(resolved(name, value), resolved(name, ""), "{name}");

@@ -13,7 +13,10 @@ use flotilla_input::access::remaining::{Removed, after_removal};
 use flotilla_types::token::looks_like_jwt;
 use flotilla_types::{Token, TokenId};
 use serde_json::{Value, json};
+use std::fs::{File, Permissions};
 use std::io::Write;
+use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 /// `flotilla token`.
@@ -69,7 +72,7 @@ pub enum Command {
 
 const CREATE_EXAMPLES: &str = "Examples:
   # Save a new token in a file that only you can read
-  (umask 077; flotilla token create billing > billing.token)
+  flotilla token create billing > billing.token
   # Authenticate with the token
   flotilla topic list --token-file billing.token";
 
@@ -116,13 +119,28 @@ fn print_new(printer: Printer, made: &NewToken) -> Result<(), Failed> {
     if printer.format == Output::Table {
         return print_secret(&made.secret);
     }
+    protect_output();
     let mut row = row(&made.token);
     row["secret"] = json!(made.secret);
     printer.one(row)
 }
 
 fn print_secret(secret: &str) -> Result<(), Failed> {
+    protect_output();
     Ok(writeln!(std::io::stdout().lock(), "{secret}")?)
+}
+
+/// Makes a new file on stdout private, because a shell usually creates it readable by all users. A failure is ignored: the
+/// token exists already, and cannot be shown again.
+fn protect_output() {
+    let Ok(file) = std::io::stdout().as_fd().try_clone_to_owned().map(File::from) else { return };
+    if let Ok(metadata) = file.metadata()
+        && metadata.is_file()
+        && metadata.len() == 0
+        && metadata.permissions().mode() & 0o004 != 0
+    {
+        file.set_permissions(Permissions::from_mode(0o600)).ok();
+    }
 }
 
 /// Runs the command.

@@ -25,9 +25,12 @@ pub struct Options {
     /// How long to wait for a ping response before closing the connection. Default 5 s. Capped at 1 s on the
     /// connection that carries the metadata watch.
     pub keepalive_timeout: Duration,
-    /// Bearer token for clusters that require authentication. Without TLS it is sent in plaintext. Default:
+    /// Bearer token for clusters that require authentication. It requires TLS or a loopback address. Default:
     /// none.
     pub token: Option<Token>,
+    /// Whether to send the token without TLS to other hosts, where it can be intercepted. Default: false, unless the
+    /// environment variable `FLOTILLA_ALLOW_PLAINTEXT` is `true` or `1`.
+    pub allow_plaintext: bool,
     /// TLS settings for all connections. Default: no TLS, unless an endpoint starts with `https://`, in which
     /// case the system's trusted CAs are used.
     pub tls: Option<Tls>,
@@ -48,6 +51,8 @@ impl Default for Options {
             keepalive_interval: Duration::from_secs(10),
             keepalive_timeout: Duration::from_secs(5),
             token: None,
+            allow_plaintext: std::env::var("FLOTILLA_ALLOW_PLAINTEXT")
+                .is_ok_and(|text| matches!(text.trim().to_ascii_lowercase().as_str(), "true" | "1")),
             tls: None,
             clock: Arc::new(SystemClock::new()),
             random: Arc::new(Seeded::from_entropy()),

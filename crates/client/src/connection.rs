@@ -11,7 +11,8 @@ use crate::retry::Backoff;
 use crate::token::{Authorization, AuthorizedChannel};
 use flotilla_tls::probe::{self, Server};
 use flotilla_tls::{ClientTls, ConnectError, Ended, TlsError};
-use flotilla_types::{Clock, Monotonic};
+use flotilla_types::endpoint::is_loopback;
+use flotilla_types::{Clock, Monotonic, Reason};
 use hyper_util::client::legacy::connect::HttpConnector;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -163,6 +164,7 @@ impl Pool {
         }
         let limit = self.options.connect_timeout;
         let (address, rotation) = self.address_of(endpoint);
+        self.check_plaintext(address)?;
         let opened =
             tokio::time::timeout(limit, Box::pin(self.open(address, rotation, lane, slot.made + 1))).await;
         let opened = match opened {
@@ -189,6 +191,19 @@ impl Pool {
             }
         }
         opened
+    }
+
+    /// Refuses an address on whose route the token could be intercepted.
+    fn check_plaintext(&self, address: &str) -> Result<()> {
+        let is_safe = self.authorization.is_none() || self.tls.is_some() || is_loopback(address);
+        if is_safe || self.options.allow_plaintext {
+            return Ok(());
+        }
+        let message = format!(
+            "refusing to send the token to {address} without TLS; set a CA file or use https://, or set \
+             FLOTILLA_ALLOW_PLAINTEXT=true if the network is trusted"
+        );
+        Err(self.addresses.explain_failure(address, Error::fatal(Reason::Unauthenticated, message)))
     }
 
     /// The error for a connection that was not established within `limit`.
@@ -233,9 +248,6 @@ impl Pool {
             Some(trouble) => Error::of_tls(trouble, &what),
             None => Error::unreachable(endpoint, &probe::Cause::of(&error)),
         })?;
-        if let Some(authorization) = self.authorization.as_ref().filter(|_| tls.is_none()) {
-            authorization.goes_in_plain_text(endpoint);
-        }
         let ended = tls.map(|tls| tls.ended().clone());
         let channel = AuthorizedChannel::new(channel, self.authorization.clone(), self.forwarding);
         match self.cluster.handshake(endpoint, channel).await {
@@ -310,5 +322,34 @@ impl Pool {
             .http2_keep_alive_interval(self.options.keepalive_interval.min(most))
             .keep_alive_timeout(self.options.keepalive_timeout.min(most))
             .keep_alive_while_idle(true))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::token::Token;
+
+    #[tokio::test]
+    async fn a_token_goes_to_another_host_only_with_tls_or_the_option() {
+        let token = Authorization::open(Token::Text("secret".to_owned())).await.unwrap();
+        for (has_token, allow_plaintext, address, is_allowed) in [
+            (true, false, "localhost:1", true),
+            (true, false, "[::1]:1", true),
+            (true, false, "node-1:1", false),
+            (true, false, "127.0.0.1.example:1", false),
+            (true, true, "node-1:1", true),
+            (false, false, "node-1:1", true),
+        ] {
+            let options = Options { allow_plaintext, ..Options::default() };
+            let seeds = vec!["127.0.0.1:1".to_owned()];
+            let pool = Pool::new(seeds, options, None, has_token.then(|| Arc::clone(&token)));
+            assert_eq!(pool.check_plaintext(address).is_ok(), is_allowed, "{address}");
+            if !is_allowed {
+                pool.addresses.set_advertised(&[(flotilla_types::NodeId(2), address.to_owned())].into());
+                let error = pool.connect(address, Lane::Produce).await.unwrap_err();
+                assert!(error.is_about_access() && error.message().contains("node 2 advertises"), "{error}");
+            }
+        }
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::error::{Error, Result};
 use flotilla_proto::forwarding;
-use flotilla_types::endpoint;
 use flotilla_types::file::FileKind;
 use flotilla_types::token::{is_token_instead_of_path, parse_bearer};
 use http::{HeaderValue, header};
@@ -10,7 +9,6 @@ use parking_lot::Mutex;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tonic::body::Body;
@@ -45,7 +43,6 @@ pub(crate) struct Authorization {
     /// Where the token is, if it is in a file.
     file: Option<PathBuf>,
     header: Mutex<HeaderValue>,
-    has_warned: AtomicBool,
 }
 
 impl Authorization {
@@ -57,14 +54,7 @@ impl Authorization {
             }
             Token::File(file) => (read(&file).await?, Some(file)),
         };
-        Ok(Arc::new(Self { file, header: Mutex::new(header), has_warned: AtomicBool::new(false) }))
-    }
-
-    /// Warns once if others can read the token on its way to a node that is reached without TLS.
-    pub(crate) fn goes_in_plain_text(&self, endpoint: &str) {
-        if !endpoint::is_loopback(endpoint) && !self.has_warned.swap(true, Ordering::Relaxed) {
-            tracing::warn!(endpoint, "sending the token in plaintext because TLS is not enabled");
-        }
+        Ok(Arc::new(Self { file, header: Mutex::new(header) }))
     }
 
     /// Reads the file again and again. One that cannot be used changes nothing.

@@ -2,6 +2,7 @@
 
 import asyncio
 import pickle
+import re
 from collections.abc import Callable
 from datetime import datetime
 from functools import partial
@@ -123,12 +124,26 @@ def test_arguments_precede_variables_and_the_profile(node: FakeNode, tmp_path: P
 
     (tmp_path / "flotilla").mkdir()
     (tmp_path / "token").write_text("profile")
-    (tmp_path / "flotilla/config.toml").write_text(f"[profiles.p]\ntoken_file = '{tmp_path}/token'")
+    profile = f"[profiles.p]\nendpoints = '{node.endpoint}'\ntoken_file = '{tmp_path}/token'"
+    (tmp_path / "flotilla/config.toml").write_text(profile)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setenv("FLOTILLA_PROFILE", "p")
     assert sent() == "Bearer profile"
+    with FakeNode() as other:
+        fc.connect(other.endpoint).close()
+        assert "authorization" not in other.headers
     monkeypatch.setenv("FLOTILLA_TOKEN", "variable")
     assert (sent(), sent("argument")) == ("Bearer variable", "Bearer argument")
+
+
+def test_a_token_needs_tls_or_loopback(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(fc.AuthenticationError, match=r"refusing to send the token to node\.invalid:7401 without TLS"):
+        fc.connect("node.invalid", token="secret")
+    monkeypatch.setattr("flotilla_client._net.transport._LOOPBACK", re.compile("no address"))
+    fc.connect(token="secret", allow_plaintext=True).close()
+    monkeypatch.setenv("FLOTILLA_ALLOW_PLAINTEXT", "true")
+    fc.connect(token="secret").close()
+    assert node.headers["authorization"] == "Bearer secret"
 
 
 def test_endpoints_of_two_clusters_are_rejected(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:

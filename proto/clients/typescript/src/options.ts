@@ -13,7 +13,10 @@ export interface CallOptions {
   signal?: AbortSignal | undefined;
 }
 
-/** A missing option comes from its environment variable, and then from the CLI profile in `FLOTILLA_PROFILE`, if set. */
+/**
+ * A missing option comes from its environment variable, and then from the CLI profile in `FLOTILLA_PROFILE`, if set.
+ * The profile's credentials apply only to its own endpoints.
+ */
 export interface ClientOptions extends CallOptions {
   /** The bearer token (`FLOTILLA_TOKEN`). */
   token?: string | undefined;
@@ -25,6 +28,8 @@ export interface ClientOptions extends CallOptions {
   cert?: string | undefined;
   /** A PEM file of its private key (`FLOTILLA_CERT_KEY`). Default: the `cert` file. */
   certKey?: string | undefined;
+  /** Whether to send the token without TLS to other hosts (`FLOTILLA_ALLOW_PLAINTEXT`). Default false. */
+  allowPlaintext?: boolean | undefined;
   /**
    * Whether to connect only to the given endpoints, which forward requests to the leaders (`FLOTILLA_FORWARD`). Use it
    * behind `kubectl port-forward`, a mapped port or a load balancer. Default false.
@@ -71,7 +76,7 @@ export interface RecordOptions {
   key?: (Data | null) | undefined;
   /** An object, a Map, or pairs if a name repeats. At most 1,000. */
   headers?: (Readonly<Record<string, Data>> | Iterable<readonly [string, Data]>) | undefined;
-  /** Deduplicates the record if the topic has a deduplication window. Selects the partition if there is no key. */
+  /** Deduplicates the record within the topic's `dedupWindowMs`. Selects the partition if there is no key. */
   messageId?: (string | null) | undefined;
   /** Words separated by dots, for filters such as `route("eu.#")`. */
   routingKey?: (string | null) | undefined;
@@ -221,6 +226,8 @@ export interface BreakerOptions {
 export interface ReceiverOptions {
   /** Default: the name of the topic. */
   group?: string | undefined;
+  /** Whether leases are extended until their jobs are settled, for at most 12 h. Default true. */
+  autoExtend?: boolean | undefined;
   /** The time to settle or extend a job, from 1 s to 12 h. Default: the group's `leaseMs`. */
   leaseMs?: number | undefined;
   /** Whether to receive only the group's canary share. Default false. */
@@ -410,7 +417,7 @@ export interface TopicOptions extends CallOptions {
   retentionBytes?: (number | null) | undefined;
   /** The batch size after compression, from 1 KiB to 64 MiB. Above 1 MiB, it also limits a record. */
   maxBatchBytes?: number | undefined;
-  /** How long message IDs are deduplicated, from 1 s to 7 days, or `null` to disable this. */
+  /** How long message IDs are deduplicated, from 1 s to 7 days, or `null` to disable this. Default 5 minutes. */
   dedupWindowMs?: (number | null) | undefined;
   /** Whether the retention applies, only the latest record of each key is kept, or both. Default "delete". */
   cleanup?: ("delete" | "compact" | "compact+delete") | undefined;

@@ -122,6 +122,21 @@ test("a profile applies, and a rotated token file is reloaded", async (t) => {
     topics: [{ topic: "t" }],
   });
   assert.equal((await listing)[0]?.name, "t");
+
+  const other = await FakeNode.start(t);
+  await using stranger = await connect(other.endpoint);
+  const anonymous = stranger.listTopics();
+  const request = await other.next(Admin.method.listTopics);
+  assert.equal(request.headers.authorization, undefined);
+  request.reply({});
+  await anonymous;
+});
+
+test("a token needs TLS or loopback", async () => {
+  await assert.rejects(connect("node.invalid", { token: "secret" }), {
+    name: "AuthenticationError",
+    message: /refusing to send the token to node.invalid:7401 without TLS/,
+  });
 });
 
 test("endpoints of two clusters are rejected", async (t) => {

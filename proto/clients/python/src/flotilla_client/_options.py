@@ -12,6 +12,7 @@ class ClientOptions(TypedDict, total=False):
     """Keyword arguments of `connect`.
 
     A missing argument comes from its environment variable, and then from the CLI profile in FLOTILLA_PROFILE, if set.
+    The profile's credentials apply only to its own endpoints.
 
     Attributes:
         token: The bearer token (FLOTILLA_TOKEN).
@@ -19,6 +20,8 @@ class ClientOptions(TypedDict, total=False):
         cafile: A PEM file of the CAs that verify the nodes (FLOTILLA_CAFILE). Enables TLS.
         cert: A PEM file of the client certificate (FLOTILLA_CERT). Enables TLS.
         cert_key: A PEM file of its private key (FLOTILLA_CERT_KEY). Default: the `cert` file.
+        allow_plaintext: Whether to send the token without TLS to other hosts, where it can be intercepted
+            (FLOTILLA_ALLOW_PLAINTEXT). Default False.
         forward: Whether to connect only to `endpoints`, whose nodes then forward requests to the leaders
             (FLOTILLA_FORWARD). Use it behind a port forwarder or a load balancer. Default False.
         connect_timeout: How long `connect` tries to reach a node. Default 10 s.
@@ -30,6 +33,7 @@ class ClientOptions(TypedDict, total=False):
     cafile: str | PathLike[str] | None
     cert: str | PathLike[str] | None
     cert_key: str | PathLike[str] | None
+    allow_plaintext: bool | None
     forward: bool | None
     connect_timeout: Duration
     timeout: Duration
@@ -264,7 +268,7 @@ class TopicOptions(TypedDict, total=False):
         retention: How long records are kept, or None for no limit.
         retention_bytes: The retained size of each partition, or None for no limit.
         max_batch_bytes: The batch size after compression, from 1 KiB to 64 MiB. Above 1 MiB, it also limits a record.
-        dedup_window: How long message IDs are deduplicated, from 1 s to 7 days, or None to disable this.
+        dedup_window: How long message IDs are deduplicated, from 1 s to 7 days, or None to disable this. Default 5 minutes.
         cleanup: "delete" applies the retention, "compact" keeps the latest record of each key, "compact+delete" both.
         labels: An update replaces all labels.
     """

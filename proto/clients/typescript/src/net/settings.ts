@@ -9,6 +9,8 @@ import type { ClientOptions } from "../options.js";
 import { parseToken, readText, readTls, readToken, type Tls } from "./credentials.js";
 
 const DEFAULT_PORT = 7401;
+/** The settings of a profile that apply only to its own endpoints. */
+const CREDENTIALS = ["token_file", "cert", "cert_key", "allow_plaintext"];
 const ENDPOINT = /^(?:(https?):\/\/)?((?!\d+$)[\w.-]+|\[[\da-fA-F:.]+\])(?::(\d{1,5}))?\/?$/;
 
 /** Plain data, so that the lease thread can connect with a copy. */
@@ -20,6 +22,7 @@ export interface Settings {
   tokenFile?: string;
   clusterId?: string;
   forward?: boolean;
+  allowPlaintext?: boolean;
 }
 
 // Unlike other rules, this one does not print the value, which could be a private key.
@@ -33,6 +36,7 @@ const RULES: check.Rules<ClientOptions> = {
   cafile: path,
   cert: path,
   certKey: path,
+  allowPlaintext: check.boolean,
   forward: check.boolean,
   connectTimeoutMs: check.milliseconds(1, check.DAY_MS),
   timeoutMs: check.milliseconds(1, check.DAY_MS),
@@ -59,6 +63,9 @@ export async function loadSettings(
   const inherited = (key: string) => variable(`FLOTILLA_${key.toUpperCase()}`) ?? fromProfile(key);
 
   const parsed = parseEndpoints(endpoints ?? variable("FLOTILLA_ENDPOINTS") ?? profile.endpoints ?? "127.0.0.1");
+  const own = parseEndpoints(profile.endpoints ?? "127.0.0.1").map(({ address }) => address);
+  if (!parsed.every(({ address }) => own.includes(address))) for (const key of CREDENTIALS) profile[key] = undefined;
+  const flag = (key: string) => parseFlag(key, variable(`FLOTILLA_${key.toUpperCase()}`), profile[key]);
   const hasScheme = (scheme: string) => parsed.some((endpoint) => endpoint.scheme === scheme);
   const files = [
     options.cafile ?? inherited("cafile"),
@@ -75,7 +82,8 @@ export async function loadSettings(
   return {
     endpoints: [...new Set(parsed.map(({ address }) => address))],
     timeoutMs: options.timeoutMs ?? 30_000,
-    forward: options.forward ?? parseForward(variable("FLOTILLA_FORWARD"), profile.forward),
+    forward: options.forward ?? flag("forward"),
+    allowPlaintext: options.allowPlaintext ?? flag("allow_plaintext"),
     tls,
     token: file ? readToken(file) : token && parseToken("FLOTILLA_TOKEN", token),
     // A pipe can be read only once.
@@ -83,12 +91,12 @@ export async function loadSettings(
   };
 }
 
-function parseForward(variable: string | undefined, inProfile: unknown = false): boolean {
+function parseFlag(key: string, variable: string | undefined, inProfile: unknown = false): boolean {
   if (variable === undefined) {
-    check.boolean("forward in the profile", inProfile);
+    check.boolean(`${key} in the profile`, inProfile);
     return inProfile === true;
   }
-  check.oneOf("true", "1", "false", "0")("FLOTILLA_FORWARD", variable);
+  check.oneOf("true", "1", "false", "0")(`FLOTILLA_${key.toUpperCase()}`, variable);
   return variable === "true" || variable === "1";
 }
 

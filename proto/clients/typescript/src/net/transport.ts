@@ -16,6 +16,7 @@ import {
   amend,
   AuthenticationError,
   closed,
+  createError,
   describe,
   type FlotillaError,
   unavailable,
@@ -77,7 +78,6 @@ export class Transport {
   readonly #foreign = new Set<string>();
   readonly #closing = sharedController();
   #tokenReadAt = now();
-  #hasWarnedOfPlaintext = false;
 
   constructor(
     readonly settings: Settings,
@@ -285,12 +285,16 @@ export class Transport {
   }
 
   #connect(endpoint: string): grpc.Client {
-    const { tls, token } = this.settings;
+    const { tls, token, allowPlaintext } = this.settings;
     const host = endpoint.replace(/^\[|\]?:\d+$/g, "");
     if (!tls) {
-      if (token && !this.#hasWarnedOfPlaintext && !/^(localhost|127\.[\d.]+|::1)$/.test(host)) {
-        this.#hasWarnedOfPlaintext = true;
-        this.warn(`sending the token to ${endpoint} in plaintext because TLS is not enabled`);
+      const isLoopback = /^(localhost|::1)$/i.test(host) || (isIP(host) === 4 && host.startsWith("127."));
+      if (token && !allowPlaintext && !isLoopback) {
+        this.avoid(endpoint);
+        throw createError(
+          "UNAUTHENTICATED",
+          `refusing to send the token to ${endpoint} without TLS: set cafile, or set allowPlaintext or FLOTILLA_ALLOW_PLAINTEXT if the network is trusted`,
+        );
       }
       return new grpc.Client(`dns:${endpoint}`, grpc.credentials.createInsecure(), CHANNEL_OPTIONS);
     }

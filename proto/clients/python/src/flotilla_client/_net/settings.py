@@ -14,6 +14,8 @@ from . import credentials
 from .files import read_text
 
 _DEFAULT_PORT = 7401
+# The settings of a profile that apply only to its own endpoints.
+_CREDENTIALS = ("token_file", "cert", "cert_key", "allow_plaintext")
 _ENDPOINT = re.compile(r"(?:(https?)://)?([\w.-]+|\[[0-9A-Fa-f:.]+\])(?::(\d{1,5}))?/?", re.ASCII)
 
 
@@ -27,10 +29,15 @@ class Settings:
         def setting(name: str, given: object) -> Any:
             return given if given is not None else os.environ.get(f"FLOTILLA_{name.upper()}") or profile.get(name)
 
+        def flag(name: str, given: object) -> bool:
+            return _parse_flag(name, setting(name, None)) if given is None else _check.flag(name, given)
+
         endpoints = setting("endpoints", endpoints)
         schemes, self.endpoints = _parse_endpoints("127.0.0.1" if endpoints is None else endpoints)
-        forward = options.get("forward")
-        self.forward = _parse_forward(setting("forward", None)) if forward is None else _check.flag("forward", forward)
+        if not set(self.endpoints) <= set(_parse_endpoints(profile.get("endpoints") or "127.0.0.1")[1]):
+            profile = {name: value for name, value in profile.items() if name not in _CREDENTIALS}
+        self.forward = flag("forward", options.get("forward"))
+        self.allow_plaintext = flag("allow_plaintext", options.get("allow_plaintext"))
         files = [setting(name, options.get(name)) for name in ("cafile", "cert", "cert_key")]
         self.tls = credentials.tls(*files) if any(files) or "https" in schemes else None
         if self.tls and "http" in schemes:
@@ -57,10 +64,10 @@ def _parse_endpoints(endpoints: str | Iterable[str]) -> tuple[set[str], list[str
     return schemes, addresses
 
 
-def _parse_forward(value: object) -> bool:
+def _parse_flag(name: str, value: object) -> bool:
     text = "false" if value is None else str(value).strip().lower()
     if text not in ("true", "1", "false", "0"):
-        raise _check.invalid("FLOTILLA_FORWARD", value, "true, 1, false or 0")
+        raise _check.invalid(f"FLOTILLA_{name.upper()}", value, "true, 1, false or 0")
     return text in ("true", "1")
 
 

@@ -11,7 +11,6 @@ from google.protobuf.message import Message
 
 from .. import _tracing
 from .._errors import AuthenticationError, ClosedError, FlotillaError, UnavailableError, UnsupportedError
-from .._runtime import log
 from . import status
 from .channel import Call, Channel, Metadata
 from .retry import ATTEMPT_TIMEOUT, RANDOM, Backoff
@@ -20,6 +19,7 @@ from .settings import Settings
 M = TypeVar("M", bound=Message)
 
 _CONNECT_TIMEOUT = 2
+_LOOPBACK = re.compile(r"(localhost|127(\.(25[0-5]|2[0-4]\d|1?\d?\d)){3}|\[::1\]):\d+", re.IGNORECASE)
 _ADMINISTRATIVE = ("Admin/", "Changes/")
 # The calls that continue the application's trace. A produce request has its context in the message.
 _TRACED = (*_ADMINISTRATIVE, "Groups/CommitOffsets")
@@ -41,9 +41,6 @@ class Transport:
         # The endpoints whose last response came from another cluster.
         self._foreign: set[str] = set()
         self._closed = False
-        is_local = all(endpoint.startswith(("127.", "localhost:", "[::1]")) for endpoint in settings.endpoints)
-        if settings.token.get() and not settings.tls and not is_local:
-            log.warning("sending the token in plaintext because TLS is not enabled")
 
     async def call(self, endpoint: str, method: str, request: Message, response: type[M], timeout: float) -> M:
         """Sends one attempt."""
@@ -108,10 +105,16 @@ class Transport:
         """Lends a connected channel with the request headers, and converts the errors of the call."""
         if self._closed:
             raise ClosedError("the client is closed")
+        token = self.settings.token.get()
+        if token and not (self.settings.tls or self.settings.allow_plaintext or _LOOPBACK.fullmatch(endpoint)):
+            self.avoid(endpoint)
+            raise AuthenticationError(
+                f"refusing to send the token to {endpoint} without TLS; set cafile, or set allow_plaintext or "
+                f"FLOTILLA_ALLOW_PLAINTEXT if the network is trusted{self._origin(endpoint)}"
+            )
         channels = self._channels.setdefault(endpoint, [])
         if not (channel := next((channel for channel in channels if channel.calls < _CALLS_PER_CHANNEL), None)):
             channels.append(channel := Channel(endpoint, self.settings.tls))
-        token = self.settings.token.get()
         headers = {"authorization": token and f"Bearer {token}", "flotilla-cluster-id": self.cluster_id}
         channel.calls += 1
         try:
