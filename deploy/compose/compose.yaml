@@ -6,7 +6,7 @@
 #
 # Kafka bootstrap servers: 127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703 on this host, and
 # node-1:9092,node-2:9092,node-3:9092 in containers on the network flotilla_default.
-# Console (read-only): http://127.0.0.1:7801/console/
+# Console: http://127.0.0.1:7801/console/
 # Grafana: http://127.0.0.1:3000, Jaeger: http://127.0.0.1:16686, Prometheus: http://127.0.0.1:9090.
 # Ports are published on loopback only. `down -v` also deletes the records; the next start then needs INIT=1 again.
 name: flotilla

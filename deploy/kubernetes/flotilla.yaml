@@ -1,5 +1,5 @@
-# A cluster of three nodes without TLS or authentication, for any namespace. See docs/operating/deploying.md#kubernetes.
-# Before the first start, set the image and replace cluster_id with the output of `uuidgen`.
+# A cluster of three nodes with TLS and authentication, for any namespace. Before the first start, create the Secret
+# "flotilla" as in docs/operating/deploying.md#kubernetes, set the image, and set cluster_id to the output of `uuidgen`.
 #
 #     kubectl apply -f deploy/kubernetes/flotilla.yaml
 #
@@ -52,7 +52,7 @@ data:
     # node_id is derived from the pod's ordinal. Further settings are in the environment of the StatefulSet.
     node_id = 1
     # Unique to this cluster, from `uuidgen`. Never change it after the first start.
-    cluster_id = "c1a5f0de-6b7e-4f0a-8f3e-2f0b6d9a1b52"
+    cluster_id = "REPLACE-WITH-A-UUID"
     # The nodes that create the cluster. Do not list further pods. Each pod advertises the addresses in its environment.
     initial_nodes = [
       { node_id = 1, peer = "flotilla-0.flotilla:7501", client = "flotilla-0.flotilla:7401" },
@@ -64,8 +64,6 @@ data:
     client = "0.0.0.0:7401"
     peer = "0.0.0.0:7501"
     http = "0.0.0.0:7601"
-    # Without [tls] and [auth], every pod that can reach the client, Kafka or web port has full access.
-    insecure = true
 
     [log]
     format = "json"
@@ -109,7 +107,7 @@ spec:
       labels: { app: flotilla }
       annotations:
         prometheus.io/port: "7601"
-        prometheus.io/scheme: http
+        prometheus.io/scheme: https
         prometheus.io/scrape: "true"
     spec:
       # Time to finish requests in flight, transfer leadership and close the store.
@@ -127,6 +125,10 @@ spec:
       volumes:
         - name: config
           configMap: { name: flotilla }
+        - name: auth
+          secret: { secretName: "flotilla", defaultMode: 288 } # 0440
+        - name: tls
+          secret: { secretName: "flotilla", defaultMode: 288 } # 0440
       affinity:
         podAntiAffinity:
           # Two nodes on the same host would fail together.
@@ -161,6 +163,10 @@ spec:
               value: "$(POD_NAME).flotilla.$(POD_NAMESPACE).svc:7401"
             - name: FLOTILLA_ADVERTISE__PEER
               value: "$(POD_NAME).flotilla.$(POD_NAMESPACE).svc:7501"
+            - name: FLOTILLA_AUTH__ADMIN_TOKEN_FILE
+              value: "/run/flotilla/auth/admin.token"
+            - name: FLOTILLA_AUTH__MODE
+              value: "required"
             - name: FLOTILLA_DATA_DIR
               value: "/var/lib/flotilla/data"
             - name: FLOTILLA_JOIN
@@ -171,6 +177,14 @@ spec:
               value: "0.0.0.0:7801"
             - name: FLOTILLA_LISTEN__WEB_HOSTS
               value: "flotilla,flotilla.$(POD_NAMESPACE),flotilla.$(POD_NAMESPACE).svc,flotilla.$(POD_NAMESPACE).svc.cluster.local"
+            - name: FLOTILLA_TLS__CA
+              value: "/run/flotilla/tls/ca.crt"
+            - name: FLOTILLA_TLS__CERTIFICATE
+              value: "/run/flotilla/tls/tls.crt"
+            - name: FLOTILLA_TLS__KEY
+              value: "/run/flotilla/tls/tls.key"
+            - name: FLOTILLA_TLS__REQUIRE
+              value: "tls"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -185,6 +199,8 @@ spec:
             - { name: config, mountPath: /etc/flotilla, readOnly: true }
             # The data directory is a subdirectory, so that the node owns it regardless of what else the file system contains.
             - { name: data, mountPath: /var/lib/flotilla }
+            - { name: auth, mountPath: /run/flotilla/auth, readOnly: true }
+            - { name: tls, mountPath: /run/flotilla/tls, readOnly: true }
           ports:
             - { name: client, containerPort: 7401 }
             - { name: peer, containerPort: 7501 }
@@ -193,17 +209,17 @@ spec:
             - { name: kafka, containerPort: 9092 }
           # Allows time to read a long log at startup.
           startupProbe:
-            httpGet: { path: /healthz, port: http, scheme: HTTP }
+            httpGet: { path: /healthz, port: http, scheme: HTTPS }
             periodSeconds: 2
             failureThreshold: 150
           # Checks liveness, not readiness: a node that is waiting for other nodes must not be restarted.
           livenessProbe:
-            httpGet: { path: /healthz, port: http, scheme: HTTP }
+            httpGet: { path: /healthz, port: http, scheme: HTTPS }
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: http, scheme: HTTP }
+            httpGet: { path: /readyz, port: http, scheme: HTTPS }
             periodSeconds: 2
   volumeClaimTemplates:
     - metadata:

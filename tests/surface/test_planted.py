@@ -61,7 +61,7 @@ BREAKING = {
     "json: `registry: is_compatible`": Change("crates/server/src/web/registry/*.rs", '"is_compatible":', '"compatible":'),
     "routes: `GET /contexts: ": Change("crates/server/src/web/registry/routes.rs", r'.*"GET /contexts".*', ""),
     "routes: `GET /readyz: ": Change("crates/server/src/http.rs", r'route\("/readyz"', 'route("/ready"'),
-    "settings: `node: data_dir = ": Change("deploy/config/node.toml", r"\ndata_dir = .*", ""),
+    "settings: `node: data_dir = ": Change("deploy/config/node.toml", r"\n#data_dir = .*", ""),
     "settings: `topic: retention = 7d`": Change("docs/using/topics.md", r"(`--retention` \| )`7d`", r"\1`1d`"),
     "settings: `queue: canary = ": Change(QUEUE_SETTINGS, r"3, Canary, .*", '3, Trial, trial: Share, ROLLOUT, "none", "";'),
     "metrics: `flotilla_leaderless_partitions: ": Change(
@@ -86,7 +86,7 @@ HARMLESS = [
     Change(TOPIC_PAGE, r"\| `--compaction` ", r"| `--planted` | Planted. |  |\n\g<0>"),
     Change(COMMAND, "pub check_config: bool,", r"\g<0> #[arg(long)] pub planted: Option<u32>,"),
     Change(OPENAPI, '"duplicate":', r'"planted": {"type": "string"}, \g<0>'),
-    Change("deploy/config/node.toml", r"\ndata_dir = ", r"\nplanted = 1\g<0>"),
+    Change("deploy/config/node.toml", r"\n#data_dir = ", r"\n#planted = 1\g<0>"),
 ]
 
 

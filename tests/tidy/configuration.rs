@@ -10,14 +10,21 @@ const SHIPPED: &str = "deploy/config/node.toml";
 pub fn check(repository: &Repository) -> Vec<String> {
     let Some(shipped) = repository.text(SHIPPED) else { return vec![format!("{SHIPPED} is missing")] };
     let told = binaries::command(&binaries::plain().server)
-        .args(["--check-config", "--config", SHIPPED])
+        .args(["--check-config", "--config", SHIPPED, "--set", "join=127.0.0.1:7502"])
         .current_dir(repository::root())
         .output()
         .expect("the server was built just now");
     if !told.status.success() {
         return vec![format!("the server refuses {SHIPPED}: {}", String::from_utf8_lossy(&told.stderr))];
     }
-    compare(shipped, &String::from_utf8_lossy(&told.stdout))
+    compare(&uncommented(shipped), &String::from_utf8_lossy(&told.stdout))
+}
+
+/// Enables the settings that are commented out. Other comments start with one space.
+fn uncommented(shipped: &str) -> String {
+    let is_setting = |rest: &&str| !rest.starts_with(' ') || rest.starts_with("  ");
+    let lines = shipped.lines().map(|line| line.strip_prefix('#').filter(is_setting).unwrap_or(line));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// Names each key that only one of the two has.

@@ -11,7 +11,8 @@ from ..model import Surface, read, rust_sources
 
 def extract(root: Path, surface: Surface) -> None:
     node = read(root / "deploy/config/node.toml")
-    add_table(surface, "node", tomllib.loads(node))
+    # The settings are commented out. Other comments start with one space.
+    add_table(surface, "node", tomllib.loads(re.sub(r"(?m)^#(?! \S)", "", node)))
     # Tables with names that the operator chooses are examples in comments.
     for table, body in re.findall(r"(?m)^# \[([\w.]+)\.\w+\]\n((?:# \w+ = .*\n)+)", node):
         surface.add(f"node.{table}.NAME", *re.findall(r"(?m)^# (\w+)", body))

@@ -4,9 +4,20 @@ use super::objects::{Objects, ZONE};
 use crate::repository;
 use serde_json::{Value, json};
 
+const CLUSTER_ID: &str = "0b0e6f0e-8c53-4d0c-b1f4-3f5f6c1a9d27";
+
+/// The manifest after the operator has replaced its placeholder.
 fn text() -> String {
     let path = repository::root().join("deploy/kubernetes/flotilla.yaml");
-    std::fs::read_to_string(path).expect("the manifest exists")
+    std::fs::read_to_string(path).expect("the manifest exists").replace("REPLACE-WITH-A-UUID", CLUSTER_ID)
+}
+
+#[test]
+fn the_nodes_require_tls_and_authentication_and_have_no_fixed_id() {
+    let settings = Objects::parse(&text()).settings("flotilla-0", "default");
+    assert_eq!(settings["cluster_id"], CLUSTER_ID);
+    assert_eq!(settings["listen"]["insecure"], json!(false));
+    assert_eq!(settings["auth"]["mode"], "required");
 }
 
 #[test]
@@ -59,7 +70,6 @@ fn the_config_map_stays_valid_for_released_clusters() {
     let mut keys: Vec<&str> = config.keys().map(String::as_str).collect();
     keys.sort_unstable();
     assert_eq!(keys, ["cluster_id", "initial_nodes", "listen", "log", "node_id"]);
-    assert_eq!(config["cluster_id"].as_str(), Some("c1a5f0de-6b7e-4f0a-8f3e-2f0b6d9a1b52"));
     let nodes = config["initial_nodes"].as_array().expect("a list");
     let peers: Vec<&str> = nodes.iter().filter_map(|node| node["peer"].as_str()).collect();
     assert_eq!(peers, ["flotilla-0.flotilla:7501", "flotilla-1.flotilla:7501", "flotilla-2.flotilla:7501"]);

@@ -40,6 +40,7 @@ see settings that it would reject.
   {{- $_ := set $settings "archive.credentials" "instance" -}}
 {{- end -}}
 {{- range $key, $value := dict
+  "listen.insecure" $values.insecure
   "auth.mode" (ternary "" $values.auth.mode (eq $values.auth.mode "off"))
   "auth.admin_token_file" (and $values.auth.adminTokenSecretName "/run/flotilla/auth/admin.token")
   "auth.openid.issuer" $values.auth.openid.issuer

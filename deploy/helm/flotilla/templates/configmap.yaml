@@ -25,10 +25,6 @@ data:
     client = "0.0.0.0:7401"
     peer = "0.0.0.0:7501"
     http = "0.0.0.0:7601"
-    {{- if .Values.insecure }}
-    # Without [tls] and [auth], every pod that can reach the client, Kafka or web port has full access.
-    insecure = true
-    {{- end }}
 
     [log]
     format = "json"
