@@ -12,8 +12,8 @@ use flotilla_types::TopicName;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 /// Number of failed batches that a client remembers.
 const FAILURES_MAX: usize = 1_000;
@@ -122,6 +122,8 @@ struct State {
     failures: VecDeque<Failure>,
     /// The topics for which each group consumer commits offsets.
     consumed: HashMap<u64, HashSet<TopicName>>,
+    /// The topic of each partition that `max_backlog` throttles. Its pipeline holds the strong reference.
+    throttled: Vec<Weak<TopicName>>,
 }
 
 impl Outcomes {
@@ -139,6 +141,22 @@ impl Outcomes {
             drop(batch.outcome.later.clone().await);
         }
         self.report(|failure| failure.batch.producer == producer)
+    }
+
+    /// Marks a topic as throttled by `max_backlog`, until the result is dropped.
+    pub(crate) fn throttle(&self, topic: &TopicName) -> Arc<TopicName> {
+        let mark = Arc::new(topic.clone());
+        let mut state = self.0.lock();
+        state.throttled.retain(|other| other.strong_count() > 0);
+        state.throttled.push(Arc::downgrade(&mark));
+        mark
+    }
+
+    /// Whether records to a topic may be waiting for a commit of this client.
+    fn needs_commit(&self, topic: &TopicName) -> bool {
+        let state = self.0.lock();
+        state.consumed.values().any(|topics| topics.contains(topic))
+            && state.throttled.iter().filter_map(Weak::upgrade).any(|throttled| *throttled == *topic)
     }
 
     fn pending(&self) -> Vec<SentBatch> {

@@ -150,6 +150,8 @@ pub(crate) struct Pipeline {
     turn: Turn,
     backoff: Backoff,
     last_error: Option<Error>,
+    /// Held while `max_backlog` throttles the partition.
+    throttled: Option<Arc<TopicName>>,
 }
 
 impl Pipeline {
@@ -185,6 +187,7 @@ impl Pipeline {
             turn: Turn::None,
             backoff: Backoff::default(),
             last_error: None,
+            throttled: None,
         }
     }
 
@@ -213,6 +216,7 @@ impl Pipeline {
                 self.send_pending().await;
             }
             if self.window.is_empty() {
+                self.throttled = None;
                 let batcher = self.queue.batcher.lock();
                 if batcher.closed && batcher.is_empty() {
                     return;
@@ -425,6 +429,7 @@ impl Pipeline {
             transactional_id: self.scope.as_ref().map(|scope| scope.transactional_id.clone()),
             traceparent: sent.trace.as_ref().map_or_else(String::new, |trace| trace.traceparent()),
             tracestate: sent.trace.as_ref().map_or_else(String::new, |trace| trace.tracestate()),
+            jobs: self.shared.sends_jobs.load(std::sync::atomic::Ordering::Relaxed),
         }
     }
 
@@ -472,12 +477,13 @@ impl Pipeline {
     /// Notes a failure and sets the pause before the next attempt.
     fn schedule_retry(&mut self, error: Error) {
         let error = self.shared.client.pool.addresses.explain_redirect(error);
+        let has_backlog = error.metadata().contains_key("max_backlog");
+        self.throttled = has_backlog.then(|| self.shared.client.outcomes.throttle(&self.topic));
         let random = &*self.shared.client.options.random;
         let went_elsewhere =
             self.shared.client.metadata.hint(self.topic.as_str(), self.partition, error.leader());
         // These waits are part of normal operation, so they need no new metadata and do not use up the retry budget.
-        let is_expected = error.reason() == Some(Reason::ConcurrentTransactions)
-            || error.metadata().contains_key("max_backlog");
+        let is_expected = error.reason() == Some(Reason::ConcurrentTransactions) || self.throttled.is_some();
         let pause = if is_expected {
             self.backoff.soon(random, error.retry_after())
         } else {
@@ -566,6 +572,7 @@ impl Pipeline {
                 }
                 let stored = stored.clone();
                 self.backoff.reset();
+                self.throttled = None;
                 self.given_up = false; // what came before it was stored, or this could not be
                 self.shared.budget.earn();
                 if let Some(sent) = self.window.pop_front() {

@@ -43,10 +43,12 @@ async fn a_flush_returns_each_unobserved_failure_of_its_own_producer_once() {
     send(&producer).await.await.unwrap_err();
     producer.try_flush().await.unwrap();
     drop(send(&producer).await);
-    producer.flush().await;
-    other.try_flush().await.unwrap();
-    assert_eq!(producer.try_flush().await.unwrap_err().reason(), Some(Reason::PermissionDenied));
-    producer.try_flush().await.unwrap();
+    other.flush().await.unwrap();
+    assert_eq!(producer.flush().await.unwrap_err().reason(), Some(Reason::PermissionDenied));
+    producer.flush().await.unwrap();
+    mock.script([refusal()]);
+    drop(send(&producer).await);
+    assert_eq!(producer.close().await.unwrap_err().reason(), Some(Reason::PermissionDenied));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,7 +59,6 @@ async fn auto_commit_is_suspended_until_a_failure_is_seen() {
     let producer = client.producer(ProducerOptions::default());
     mock.script([refusal()]);
     let delivery = send(&producer).await;
-    producer.flush().await;
     assert!(consumer.poll(SOON).await.unwrap().is_empty());
     assert_eq!(committed(&mock), None);
     delivery.await.unwrap_err();
@@ -80,18 +81,22 @@ async fn closing_after_a_failed_flush_commits_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_does_not_wait_indefinitely_for_a_topic_that_it_consumes() {
-    let mock = Mock::start(1, 1);
-    let client = connect(&mock).await;
-    let consumer = member(&mock, &client, PROGRESS).await;
-    let timeout = 10 * PROGRESS;
-    let options =
-        ProducerOptions { request_timeout: timeout, delivery_timeout: timeout, ..Default::default() };
-    let producer = client.producer(options);
-    mock.script([Fault::Swallow]);
-    drop(send(&producer).await);
-    consumer.commit().await.unwrap();
-    assert_eq!((committed(&mock), mock.values(0).len()), (Some(1), 1));
+async fn a_commit_waits_for_a_topic_that_it_consumes_unless_max_backlog_throttles_it() {
+    let backlog = Failure::new(Reason::Overloaded, "by script").retry_after(SOON).with("max_backlog", 1);
+    let throttling: Vec<_> = (0..10_000).map(|_| Fault::Refuse(backlog.clone())).collect();
+    for (faults, stored) in [(vec![Fault::Delay(Duration::from_secs(2))], 2), (throttling, 1)] {
+        let mock = Mock::start(1, 1);
+        let client = connect(&mock).await;
+        let consumer = member(&mock, &client, PROGRESS).await;
+        let timeout = 10 * PROGRESS;
+        let options =
+            ProducerOptions { request_timeout: timeout, delivery_timeout: timeout, ..Default::default() };
+        let producer = client.producer(options);
+        mock.script(faults);
+        drop(send(&producer).await);
+        consumer.commit().await.unwrap();
+        assert_eq!((committed(&mock), mock.values(0).len()), (Some(1), stored));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

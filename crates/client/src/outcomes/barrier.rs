@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How long a commit waits for records to a topic that the same client consumes. They may be throttled by a backlog
-/// that only a commit can reduce.
-const CONSUMED_TOPIC_WAIT: Duration = Duration::from_secs(1);
+/// How long a commit waits for records to a topic that `max_backlog` throttles, if the same client consumes it. Only a
+/// commit can reduce that backlog.
+const THROTTLED_TOPIC_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct CommitBarrier {
@@ -34,11 +34,10 @@ impl CommitBarrier {
     /// Waits for the records that were sent so far, before a commit of offsets in `topics`.
     pub(crate) async fn wait(&self, topics: Vec<TopicName>) {
         self.outcomes.0.lock().consumed.entry(self.created_at).or_default().extend(topics);
-        let is_consumed = |topic| self.outcomes.0.lock().consumed.values().any(|set| set.contains(topic));
         let (pending, mut is_overdue) = (self.outcomes.pending(), false);
         for batch in &pending {
-            while !(is_overdue && is_consumed(&batch.topic))
-                && tokio::time::timeout(CONSUMED_TOPIC_WAIT, batch.outcome.later.clone()).await.is_err()
+            while !(is_overdue && self.outcomes.needs_commit(&batch.topic))
+                && tokio::time::timeout(THROTTLED_TOPIC_WAIT, batch.outcome.later.clone()).await.is_err()
             {
                 is_overdue = true;
             }
