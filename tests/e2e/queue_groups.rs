@@ -1,5 +1,6 @@
 //! Every `flotilla group` command and every `Groups` call works for a queue group, or names the command to use instead.
 
+use flotilla_client::types::Reason;
 use flotilla_proto::v1;
 use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
@@ -111,7 +112,7 @@ async fn every_group_command_and_call_handles_a_queue_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_belong_to_the_group_and_a_worker_restores_them() {
+async fn settings_belong_to_the_group_and_a_worker_does_not_recreate_it() {
     let cluster = Cluster::start(1, "").await;
     let run = |command: &str| flotilla(&cluster, command, "");
     let until_output = async |command: &str, text: &str| {
@@ -145,8 +146,11 @@ async fn settings_belong_to_the_group_and_a_worker_restores_them() {
         assert!(before.contains("route("), "{before}");
         let mut worker = client.queue(group).topics(["t"]).start().unwrap();
         worker.receive().await.unwrap().ack().await.unwrap();
-        run(&format!("group delete {group} --force --yes")).succeeded();
-        until_output(&format!("queue describe -g {group} -o jsonl"), &before).await;
+        if group != "kafka" {
+            run(&format!("group delete {group} --force --yes")).succeeded();
+            assert_eq!(worker.receive().await.unwrap_err().reason(), Some(Reason::NotFound));
+            assert_eq!(run(&format!("queue describe -g {group}")).code, Some(3));
+        }
         worker.close().await.unwrap();
     }
     assert!(run("queue update -g g --unset filter -o jsonl").succeeded().out.contains(r#""filter":null"#));

@@ -5,7 +5,7 @@ use crate::mock::{Mock, TOPIC};
 use crate::queue::{connect, fill, next, number};
 use flotilla_client::queue::admin::QueuePolicy;
 use flotilla_client::queue::{BreakerOptions, BreakerState, HandlerError, LeasedRecord, Notice};
-use flotilla_client::types::{Offset, TopicName};
+use flotilla_client::types::{Offset, Reason, TopicName};
 use flotilla_proto::v1::settle_request::Outcome;
 use flotilla_proto::v1::{ErrorAction, ErrorReason};
 use flotilla_testkit::eventually;
@@ -190,14 +190,10 @@ async fn handlers_that_keep_failing_get_a_rest_and_go_on_once_they_work() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_reports_that_it_creates_its_group_and_restores_a_deleted_policy() {
-    let topic = TopicName::new(TOPIC).unwrap();
-    let (created, restored) =
-        (Notice::GroupCreated { topic: topic.clone() }, Notice::GroupRestored { topic });
-    // The group's max_deliveries, the notices at the start, and those after the group was deleted.
-    for (max_deliveries, at_start, afterwards) in
-        [(None, vec![created.clone()], vec![created]), (Some(50), vec![], vec![restored])]
-    {
+async fn a_worker_reports_that_it_creates_its_group_and_fails_once_that_is_deleted() {
+    let created = Notice::GroupCreated { topic: TopicName::new(TOPIC).unwrap() };
+    // The group's max_deliveries, and the notices at the start.
+    for (max_deliveries, at_start) in [(None, vec![created]), (Some(50), vec![])] {
         let mock = Mock::start(2, 1);
         let client = connect(&mock).await;
         let admin = client.admin();
@@ -216,9 +212,8 @@ async fn a_worker_reports_that_it_creates_its_group_and_restores_a_deleted_polic
         });
         mock.lead(0, Some(1));
         fill(&mock, &client, 1..2).await;
-        next(&mut worker).await.ack().await.unwrap();
-        assert_eq!(worker.take_notices(), afterwards);
-        assert_eq!(admin.queue_group("billing").await.unwrap().policy.max_deliveries, max_deliveries);
+        assert_eq!(worker.receive().await.unwrap_err().reason(), Some(Reason::NotFound));
+        assert!(mock.with_queue(|q| q.group("billing").is_none()));
     }
 }
 

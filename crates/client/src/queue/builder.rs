@@ -130,7 +130,8 @@ impl QueueBuilder {
 
 impl crate::Client {
     /// Returns a builder for a worker of a queue group. Each record is delivered to one of the group's
-    /// workers, and is redelivered until it is processed or dead-lettered.
+    /// workers, and is redelivered until it is processed or dead-lettered. A worker creates a missing group when it
+    /// starts, and fails with `NOT_FOUND` if the group is deleted later.
     ///
     /// ```no_run
     /// # async fn example(client: flotilla_client::Client) -> flotilla_client::Result<()> {

@@ -1,19 +1,16 @@
-//! The worker's view of its group. A group is deleted with the last of its topics, so the worker keeps a copy of its
-//! policy and settings, and restores them instead of continuing with the defaults.
+//! The worker's view of its group.
 
 use super::Key;
-use super::admin::{QueueChanges, QueuePolicy, QueueSettings};
+use super::admin::{QueuePolicy, QueueSettings};
 use super::notice::Notice;
 use super::shared::Shared;
-use crate::admin::Admin;
 use crate::error::Error;
 use flotilla_filter::Filter;
 use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::receive_response::{GroupState, Response};
-use flotilla_types::{Reason, TopicName};
+use flotilla_types::TopicName;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// `max_deliveries` of the default policy, which leaders do not send.
 const MAX_DELIVERIES_DEFAULT: u32 = 5;
@@ -30,7 +27,7 @@ pub(crate) struct GroupView {
     pub(crate) is_canary: bool,
     pub(crate) tracks_idle: bool,
     /// Topics for which a creation was reported. The streams of several partitions can create the group at once.
-    pub(crate) reported: BTreeSet<TopicName>,
+    reported: BTreeSet<TopicName>,
 }
 
 impl GroupView {
@@ -42,16 +39,9 @@ impl GroupView {
         self.settings.as_ref().is_some_and(|settings| settings.fair_by.is_some())
     }
 
-    /// Whether a stream that created the group would lose its policy or settings.
+    /// Whether a leader has reported the group. A stream that created it again would repeat all finished jobs.
     pub(crate) fn must_exist(&self) -> bool {
-        let has_filter = self.settings.as_ref().is_some_and(|settings| settings.filter.is_some());
-        self.policy_to_restore().is_some() || (has_filter && self.requested_filter.is_none())
-    }
-
-    /// The policy, if recreating the group requires an administrative request.
-    fn policy_to_restore(&self) -> Option<QueuePolicy> {
-        let has_settings = self.settings.as_ref().is_some_and(QueueSettings::needs_update);
-        self.custom_policy.clone().or_else(|| has_settings.then(QueuePolicy::default))
+        self.settings.is_some()
     }
 
     /// The number of failed attempts after which a record is dead-lettered.
@@ -97,36 +87,4 @@ pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
             shared.notify(Notice::FilterSet { filter });
         }
     }
-}
-
-/// Recreates the group if `error` ended a stream because the group is gone. Returns the error to continue with, which
-/// is retriable if the group exists again.
-pub(super) async fn restore(shared: &Shared, (topic, _): &Key, error: Error) -> Error {
-    let (policy, settings) = shared
-        .look(|inside| (inside.group.policy_to_restore(), inside.group.settings.clone().unwrap_or_default()));
-    if error.reason() != Some(Reason::NotFound) || (policy.is_none() && settings == QueueSettings::default())
-    {
-        shared.look(|inside| inside.group.reported.remove(topic));
-        return error;
-    }
-    let Some(policy) = policy else {
-        // The next stream creates the group with its filter, which requires no permission to alter the group.
-        shared.look(|inside| inside.group.requested_filter = settings.filter_to_wire());
-        return Error::retriable(Reason::NotFound, format!("queue group {} was deleted", shared.group));
-    };
-    let changes = QueueChanges::restoring(settings);
-    let (admin, group) = (Admin::new(Arc::clone(&shared.client)), &shared.group);
-    match admin.create_queue_group_with(group, &[topic.to_string()], &policy, &changes).await {
-        Ok(_) => {
-            if shared.look(|inside| inside.group.reported.insert(topic.clone())) {
-                shared.notify(Notice::GroupRestored { topic: topic.clone() });
-            }
-        }
-        Err(failed) if failed.reason() == Some(Reason::AlreadyExists) => {}
-        Err(failed) => {
-            return failed
-                .context(format!("queue group {group} was deleted, and restoring its policy failed"));
-        }
-    }
-    Error::retriable(Reason::NotFound, format!("queue group {group} was deleted and has been recreated"))
 }

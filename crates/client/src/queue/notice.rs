@@ -13,11 +13,6 @@ pub enum Notice {
         /// The topic that it was created in.
         topic: TopicName,
     },
-    /// The group or its topic was deleted, and this worker recreated the group with its previous policy.
-    GroupRestored {
-        /// The topic that it was recreated in.
-        topic: TopicName,
-    },
     /// The group's filter was changed, and the worker now receives the records that match the new one.
     FilterChanged {
         /// The new filter, or `None` if it was removed.
@@ -50,9 +45,6 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::GroupCreated { topic } => write!(f, "created in topic {topic} with the default policy"),
-            Self::GroupRestored { topic } => {
-                write!(f, "was deleted; recreated in topic {topic} with its previous policy")
-            }
             Self::Paused { failures, pause, reason } => {
                 write!(f, "pausing for {pause:?} after {failures} consecutive failures (last: {reason})")
             }

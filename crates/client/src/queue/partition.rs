@@ -68,7 +68,6 @@ async fn follow_leaders(shared: &Shared, key: &Key) -> Error {
         shared.change(|inside| inside.leases.close_stream(key, now));
         // Nothing is wrong where only credit was taken back: the next stream begins at once.
         let Err(error) = ended else { continue };
-        let error = group::restore(shared, key, error).await;
         if error.class() == Class::Fatal {
             return error;
         }

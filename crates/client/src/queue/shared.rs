@@ -240,7 +240,6 @@ impl Shared {
         let over = self.change(|inside| {
             inside.trouble.remove(key);
             inside.busy.remove(key);
-            inside.group.reported.remove(&key.0);
             inside.leases.leave(key)
         });
         self.finish(over.into_iter().map(|settlement| (settlement, Err(not_read(key)))));

@@ -1,7 +1,6 @@
 //! The optional settings of a queue group, which a policy update does not replace.
 
 use flotilla_filter::Filter;
-use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::convert::queue::rate_from_wire;
 use flotilla_proto::v1;
 use flotilla_types::queue_settings::{InvalidSetting, Setting};
@@ -80,23 +79,12 @@ impl QueueSettings {
     pub(crate) fn of_state(wire: &v1::receive_response::GroupState) -> Self {
         from_wire!(wire)
     }
-
-    /// Whether any setting is present that a worker's stream cannot set.
-    pub(crate) fn needs_update(&self) -> bool {
-        Self { filter: None, ..self.clone() } != Self::default()
-    }
-
-    pub(crate) fn filter_to_wire(&self) -> Option<v1::Filter> {
-        self.filter.as_ref().map(filter_to_wire)
-    }
 }
 
 /// Changes to a group's [`QueueSettings`]. The default changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueChanges {
     changes: BTreeMap<&'static str, Setting>,
-    /// The values that a node has reported, which this library may be unable to parse.
-    restored: BTreeMap<String, String>,
 }
 
 impl QueueChanges {
@@ -159,26 +147,20 @@ impl QueueChanges {
         self
     }
 
-    /// The changes that give a new group these settings.
-    pub(crate) fn restoring(settings: QueueSettings) -> Self {
-        let fields = settings.fields().into_iter().filter(|field| field.text().is_some());
-        fields.fold(Self { restored: settings.others, ..Self::default() }, Self::with)
-    }
-
     /// An empty text removes a setting.
     pub(crate) fn to_wire(&self) -> HashMap<String, String> {
-        let changes =
-            self.changes.iter().map(|(name, change)| ((*name).to_owned(), change.text().unwrap_or_default()));
-        changes.chain(self.restored.clone()).collect()
+        let changes = self.changes.iter();
+        changes.map(|(name, change)| ((*name).to_owned(), change.text().unwrap_or_default())).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use flotilla_proto::convert::log::filter_to_wire;
 
     #[test]
-    fn settings_are_sent_as_text_and_are_restored() {
+    fn settings_are_sent_and_reported_as_text() {
         let group = v1::Group::default;
         let rate = flotilla_proto::convert::queue::rate_to_wire("50/s".parse().unwrap());
         for (name, text, mut reported) in [
@@ -197,15 +179,13 @@ mod tests {
             reported.queue_settings = entry(text);
             let reported = QueueSettings::of_group(&reported);
             assert_eq!(reported.get(name).as_deref(), Some(text));
-            assert_eq!(reported.needs_update(), name != "filter");
-            assert_eq!(QueueChanges::restoring(reported).to_wire(), entry(text));
         }
     }
 
     #[test]
-    fn a_setting_of_a_newer_node_is_restored() {
+    fn a_setting_of_a_newer_node_is_reported() {
         let queue_settings = HashMap::from([("newer".to_owned(), "7".to_owned())]);
         let group = v1::Group { queue_settings, ..v1::Group::default() };
-        assert_eq!(QueueChanges::restoring(QueueSettings::of_group(&group)).to_wire(), group.queue_settings);
+        assert_eq!(QueueSettings::of_group(&group).get("newer").as_deref(), Some("7"));
     }
 }
