@@ -115,6 +115,15 @@ pub fn unknown_id(id: i32) -> String {
     format!("schema id {id} is unknown, or this principal may not read its subject")
 }
 
+/// Fails unless a stored value without an id can be read with the latest version of its subject. Avro has no field names
+/// or numbers, so even a compatible version can read other values from the same bytes.
+pub fn check_latest(format: Format, latest_version: u32) -> Result<(), String> {
+    if format == Format::Avro && latest_version > 1 {
+        return Err("the value has no schema id, and its Avro subject has several versions".to_owned());
+    }
+    Ok(())
+}
+
 /// The first success, or else the first error. `None` if there is no attempt.
 ///
 /// The attempts are the [`Encoded::candidates`] and then the latest version of the topic's subject, because an Avro value

@@ -27,6 +27,8 @@ pub struct Converter {
     names: Mutex<BTreeMap<i32, Option<SchemaName>>>,
     /// The id of the latest version of the topic's subject.
     latest: Option<i32>,
+    /// The number of that version, or 0.
+    latest_version: u32,
     framing: Option<SchemaFraming>,
     message: Option<MessageName>,
 }
@@ -113,10 +115,13 @@ impl Converter {
     ) -> Self {
         let config = routes.topics.get(&topic).map(|topic| &topic.config);
         let own = config.and_then(|config| config.schema_subject.as_ref());
-        let latest = own.and_then(|own| routes.schemas.live(own).next_back()).map(|(_, id)| id.get() as i32);
+        let latest = own.and_then(|own| routes.schemas.live(own).next_back());
+        let latest_version = latest.map_or(0, |(version, _)| version.get());
+        let latest = latest.map(|(_, id)| id.get() as i32);
         let framing = config.and_then(|config| config.schema_framing);
         let message = config.and_then(|config| config.schema_message.clone());
-        Self { routes, topic, cache, access, names: Mutex::default(), latest, framing, message }
+        let names = Mutex::default();
+        Self { routes, topic, cache, access, names, latest, latest_version, framing, message }
     }
 
     pub(super) fn readable_ids(&self) -> BTreeSet<i32> {
@@ -203,6 +208,7 @@ impl Converter {
 
     fn decode_without_id(&self, latest: i32, bytes: &[u8], times: Times) -> Result<Decoded, String> {
         let (name, schema) = self.compile(latest)?;
+        value::check_latest(schema.format(), self.latest_version)?;
         let json = schema
             .codec_for(self.message.as_ref().map(MessageName::as_str))
             .and_then(|codec| codec.decode_with(bytes, times))

@@ -1,9 +1,9 @@
 //! Checks the values of a batch against the subjects that its topic accepts.
 //!
 //! A value without an id is checked against the latest version, so an operator can enable validation without changing
-//! producers. Trying every version would make invalid records expensive and errors ambiguous. `schema_framing` and
-//! `schema_message` only restrict new records: if they changed how a record is read, changing them or copying a record would
-//! change its meaning.
+//! producers. Trying every version would make invalid records expensive and errors ambiguous. Avro needs the id, because only
+//! the writer's version can read a value. `schema_framing` and `schema_message` only restrict new records: if they changed
+//! how a record is read, changing them or copying a record would change its meaning.
 
 mod problem;
 
@@ -11,8 +11,8 @@ use super::RecordError;
 use crate::routes::Routes;
 use crate::schemas::cache::SchemaCache;
 use flotilla_machine::controller::schemas::Schemas;
-use flotilla_schema::Schema;
 use flotilla_schema::value::{Encoded, Place};
+use flotilla_schema::{Format, Schema};
 use flotilla_types::record::{self, WalkError};
 use flotilla_types::schema::VALUE_SCHEMA_ID;
 use flotilla_types::topic::SubjectPatterns;
@@ -161,6 +161,9 @@ impl Validator {
 
     fn check_without_id(&mut self, latest: i32, value: &[u8]) -> Result<(), Problem> {
         let Some(compiled) = self.resolve(latest, false)? else { return Ok(()) };
+        if compiled.schema.format() == Format::Avro {
+            return Err(Problem::AvroWithoutId(latest));
+        }
         let codec = compiled.schema.codec(compiled.message.as_deref().unwrap_or_default());
         let checked = codec.and_then(|codec| codec.validate(value));
         checked.map_err(|error| Problem::Mismatch { id: latest, place: None, extra: None, error })

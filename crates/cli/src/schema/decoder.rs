@@ -47,8 +47,8 @@ pub(crate) struct Decoder {
 #[derive(Debug, Default)]
 struct Cache {
     topics: HashMap<String, Topic>,
-    /// With `--decode`, the schema of the values without an id in each topic.
-    latest: HashMap<String, Option<Schema>>,
+    /// With `--decode`, the schema of the values without an id in each topic, and its version.
+    latest: HashMap<String, Option<(Schema, u32)>>,
     /// `None` for an id that is not registered or not readable.
     schemas: HashMap<i32, Option<Schema>>,
     unknown_ids: usize,
@@ -79,7 +79,8 @@ impl Decoder {
             let settings = admin.describe_topic(topic).await?.settings;
             let latest = match &settings.schema_subject {
                 Some(subject) => {
-                    Some(registry::compile(admin, &admin.schema(subject.as_str(), None).await?).await?)
+                    let registered = admin.schema(subject.as_str(), None).await?;
+                    Some((registry::compile(admin, &registered).await?, registered.version as u32))
                 }
                 None => None,
             };
@@ -94,7 +95,7 @@ impl Decoder {
             self.fetch(admin, record, encoded.id, encoded.place).await?;
             self.fetch_types(admin, &encoded).await?;
         }
-        if let Some((schema, value)) = self.latest(record)
+        if let Some(((schema, _), value)) = self.latest(record)
             && let Ok(codec) = schema.codec_for(self.message(record).as_ref().map(MessageName::as_str))
         {
             self.any_types.fetch(admin, codec, value).await?;
@@ -201,7 +202,10 @@ impl Decoder {
     }
 
     fn decode_as_latest(&self, record: &ConsumedRecord) -> Option<Result<(String, Format), String>> {
-        let (schema, value) = self.latest(record)?;
+        let ((schema, version), value) = self.latest(record)?;
+        if let Err(cause) = value::check_latest(schema.format(), version) {
+            return Some(Err(cause));
+        }
         let codec = schema.codec_for(self.message(record).as_ref().map(MessageName::as_str));
         let decoded = codec.and_then(|codec| codec.decode_with(value, self.style(&self.any_types.found())));
         Some(decoded.map(|json| (json, schema.format())).map_err(|error| format!("latest version: {error}")))
@@ -244,8 +248,8 @@ impl Decoder {
         self.cache().schemas.get(&id).cloned().flatten()
     }
 
-    /// With `--decode`, the schema for a value whose batch has no id, and that value.
-    fn latest<'a>(&self, record: &'a ConsumedRecord) -> Option<(Schema, &'a [u8])> {
+    /// With `--decode`, the schema and the version for a value whose batch has no id, and that value.
+    fn latest<'a>(&self, record: &'a ConsumedRecord) -> Option<((Schema, u32), &'a [u8])> {
         let value =
             record.value.as_deref().filter(|_| self.options.decode && record.schema_id().is_none())?;
         Some((self.cache().latest.get(record.topic.as_str()).cloned().flatten()?, value))

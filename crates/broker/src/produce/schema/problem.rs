@@ -9,6 +9,8 @@ use flotilla_types::{Failure, MessageName, Reason, SchemaFraming, SchemaReason, 
 #[derive(Clone)]
 pub(super) enum Problem {
     NoId,
+    /// Has the id of the latest version.
+    AvroWithoutId(i32),
     /// The topic requires the prefix, and the record has no id.
     NoPrefix,
     /// The topic requires the prefix, and the record has an id in a place that readers would prefer.
@@ -59,6 +61,10 @@ impl Problem {
             Self::NoId => unknown(format!(
                 "value has no schema id, but the topic requires one of subject {accepted}; send an id, or set the \
                  topic's schema_check to body"
+            )),
+            Self::AvroWithoutId(latest) => unknown(format!(
+                "value has no schema id, which Avro needs to read it; send the id of its version of subject {own} \
+                 (the latest has id {latest}), or use one of Confluent's serializers"
             )),
             Self::NoPrefix => unknown(
                 "value does not start with Confluent's prefix, but the topic's schema_framing is prefix; encode it \
