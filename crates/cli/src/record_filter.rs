@@ -1,7 +1,6 @@
 //! The options that select records on the server: `--route` and `--where`.
 
 use crate::exit::Failed;
-use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::{Filter, FilterError};
 
@@ -17,24 +16,15 @@ pub struct FilterArgs {
 }
 
 impl FilterArgs {
-    /// Returns the filter that requires both options to match, or `None` if neither is set. Warns about probable mistakes.
+    /// Returns the filter that requires both options to match, or `None` if neither is set. It is checked here too,
+    /// because a node must accept any filter in a fetch, which may carry the stored one of a group.
     pub fn filter(&self) -> Result<Option<Filter>, Failed> {
-        // A group would skip every record, and commit its offset.
-        if let Some(pattern) = self.routes.iter().find(|pattern| pattern.contains([',', ' ', '\'', '"'])) {
-            return Err(Failed::Usage(format!(
-                "--route {pattern:?} contains a comma, space or quote; repeat --route for several patterns, or use \
-                 --where 'route(\"PATTERN\")' to match these characters"
-            )));
-        }
         let filter = self.without_warnings()?;
-        let expression = self.expression.as_deref().and_then(|text| Filter::parse(text).ok());
-        for warning in expression.iter().flat_map(Filter::warnings) {
-            warn(&format!("--where: {warning}"));
-        }
+        filter.as_ref().map_or(Ok(()), Filter::check).map_err(|error| Failed::Usage(error.to_string()))?;
         Ok(filter)
     }
 
-    /// Like [`Self::filter`], for a command that has already printed the warnings.
+    /// Like [`Self::filter`], for a command that has already checked it.
     pub(crate) fn without_warnings(&self) -> Result<Option<Filter>, Failed> {
         let usage =
             |option: &'static str| move |error: FilterError| Failed::Usage(format!("{option}: {error}"));

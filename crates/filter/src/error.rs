@@ -3,7 +3,7 @@
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, Reason, text};
 
-/// A filter or routing pattern is malformed or exceeds a limit.
+/// A filter or routing pattern is malformed, exceeds a limit or has a probable mistake.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
@@ -20,6 +20,11 @@ impl Error {
         let position =
             if line == 1 { format!("column {column}") } else { format!("line {line}, column {column}") };
         Self { message: format!("invalid {subject} at {position}: {}", syntax.message), line, column }
+    }
+
+    /// An error of the filter as a whole.
+    pub(crate) fn mistake(message: &str) -> Self {
+        Self { message: format!("invalid filter: {message}"), line: 1, column: 1 }
     }
 
     /// The line of the error, from 1.

@@ -36,7 +36,8 @@ pub use error::Error;
 pub use route::{ROUTE_MAX_BYTES, ROUTING_KEY};
 
 use expression::Expression;
-use flotilla_types::TimestampMs;
+use flotilla_types::error::Describe;
+use flotilla_types::{Failure, TimestampMs};
 use print::Quoted;
 use std::fmt;
 use std::str::FromStr;
@@ -111,6 +112,11 @@ impl Filter {
         warnings::of(&self.0.expression)
     }
 
+    /// Fails if the filter has a [probable mistake](Self::warnings). A group would skip records because of it for ever.
+    pub fn check(&self) -> Result<(), Error> {
+        self.warnings().first().map_or(Ok(()), |warning| Err(Error::mistake(warning)))
+    }
+
     /// The cost of [`matches`](Self::matches): the maximum number of passes over a record's key and headers. `None` if it
     /// is higher than one for each term, because of a regular expression or a `#` before the end of a pattern.
     pub fn passes(&self) -> Option<usize> {
@@ -122,6 +128,12 @@ impl Filter {
     pub fn matches(&self, record: &[u8], base_timestamp: TimestampMs) -> bool {
         !matches!(self.0.expression.evaluate(record, base_timestamp), Ok(Some(false) | None))
     }
+}
+
+/// Like [`Filter::check`], for the text that a group is about to store. Its current filter always passes.
+pub fn check_change(current: Option<&str>, new: Option<&str>) -> Result<(), Failure> {
+    let changed = new.filter(|_| new != current).and_then(|text| Filter::parse(text).ok());
+    changed.map_or(Ok(()), |filter| filter.check().map_err(|error| error.describe()))
 }
 
 /// Avoids quoting megabytes of input. What remains of longer input still exceeds the limit when quoted.

@@ -206,8 +206,8 @@ fn a_timestamp_in_another_unit_causes_a_warning() {
                    expected Unix milliseconds: 1769860800000";
     let microseconds = "the timestamp is compared with a time after the year 9999, because 1769860800000000 is in \
                         micro- or nanoseconds, expected Unix milliseconds: 1769860800000";
-    let list =
-        "route \"a,b\" is one pattern, including its commas, spaces and quotes; pass several separately";
+    let list = "route \"a,b\" is one pattern, including its commas, spaces and quotes; pass several separately, or \
+                compare headers[\"routing-key\"] to match these characters";
     for (text, expected) in [
         ("timestamp > 1769860800", vec![seconds]),
         ("1769860800 <= timestamp", vec![seconds]),
@@ -220,5 +220,7 @@ fn a_timestamp_in_another_unit_causes_a_warning() {
         ("!route('a,b')", vec![list]),
     ] {
         assert_eq!(Filter::parse(text).unwrap().warnings(), expected, "{text}");
+        assert_eq!(crate::check_change(None, Some(text)).is_ok(), expected.is_empty(), "{text}");
+        assert!(crate::check_change(Some(text), Some(text)).is_ok(), "{text}");
     }
 }

@@ -13,7 +13,8 @@ pub(crate) fn of(expression: &Expression) -> Vec<String> {
             let lists = patterns.iter().filter(|pattern| pattern.text.contains([',', ' ', '\'', '"']));
             let describe = |text| {
                 format!(
-                    "route {text:?} is one pattern, including its commas, spaces and quotes; pass several separately"
+                    "route {text:?} is one pattern, including its commas, spaces and quotes; pass several separately, or \
+                     compare headers[\"routing-key\"] to match these characters"
                 )
             };
             lists.map(|pattern| describe(&pattern.text)).collect()

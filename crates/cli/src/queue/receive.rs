@@ -138,7 +138,7 @@ pub(super) async fn run(session: &Session, mut arguments: Arguments) -> Result<(
             "--format %{letter}: queue deliveries do not include the producer or leader epoch; use `flotilla consume`"
         )));
     }
-    // Prints the warnings once, although a preview may start both a consumer and a worker.
+    // Refuses a mistaken filter before the command connects.
     arguments.membership.filter.filter()?;
     let group = take_group(&mut arguments.topics, arguments.membership.specified_group.as_deref())?;
     if arguments.topics.is_empty() {

@@ -4,7 +4,6 @@ use super::rollout::RolloutArgs;
 use crate::args::pair;
 use crate::exit::Failed;
 use crate::record_filter::FilterArgs;
-use crate::warnings::warn;
 use clap::Args;
 use clap::builder::PossibleValue;
 use flotilla_client::Filter;
@@ -79,9 +78,7 @@ impl SettingArgs {
                 )));
             }
             if let Setting::Filter(Some(text)) = setting {
-                let filter =
-                    Filter::parse(text).map_err(|error| Failed::Usage(format!("--set filter: {error}")))?;
-                filter.warnings().iter().for_each(|warning| warn(&format!("--set filter: {warning}")));
+                Filter::parse(text).map_err(|error| Failed::Usage(format!("--set filter: {error}")))?;
             }
         }
         let changes = values

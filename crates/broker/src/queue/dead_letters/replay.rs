@@ -18,7 +18,7 @@ use crate::queue::manager::read::ReadRecords;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::letters_group;
 use bytes::Bytes;
-use flotilla_filter::key_hash::partition_for;
+use flotilla_filter::Filter;
 pub use flotilla_types::api::ReplayTo;
 use flotilla_types::error::Describe;
 use flotilla_types::{
@@ -39,6 +39,7 @@ const SELECTED_MAX: usize = 10_000;
 const CAUSES_MAX: usize = 20;
 const NO_COPY: &str = "the record is no longer in the topic, and its dead letter has no copy";
 const KEY_MOVED: &str = "the group orders by key, and added partitions have moved the key: republish instead";
+const EXCLUDED: &str = "the group's filter would skip the record: change the filter first";
 
 /// The dead letters to replay or purge.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -322,8 +323,9 @@ impl LetterRun {
             && letter.partitions.is_some_and(|before| before != count)
             && let Some(record) = self.record_of(letter).await?
             && let Some(key) = record::Parts::read(&record).ok().and_then(|parts| parts.key)
+            && let Some(topic) = routes.topics.get(&letter.topic)
         {
-            partition = partition_for(key, count);
+            partition = topic.partition_of(key);
         }
         Ok(partition.get().checked_rem(count).map(|index| partitions[index as usize].shard))
     }
@@ -333,6 +335,9 @@ impl LetterRun {
         let mut handled = Vec::new();
         // Wait for an unavailable partition once per page, not once per dead letter.
         let mut unavailable: BTreeMap<ShardId, String> = BTreeMap::new();
+        let filter = self.filter();
+        let is_excluded =
+            |record: &[u8], timestamp| filter.as_ref().is_some_and(|it| !it.matches(record, timestamp));
         for letter in letters {
             let shard = match self.destination(letter).await {
                 Ok(Some(shard)) => shard,
@@ -349,6 +354,10 @@ impl LetterRun {
                 continue;
             }
             let appended = match self.record_of(letter).await {
+                Ok(Some(record)) if is_excluded(&record, letter.timestamp) => {
+                    self.fail(EXCLUDED.to_owned(), 1);
+                    continue;
+                }
                 Ok(Some(record)) => self.manager.call(append(letter, shard, record)).await,
                 Ok(None) => {
                     self.fail(NO_COPY.to_owned(), 1);
@@ -367,6 +376,13 @@ impl LetterRun {
             self.fail(error.to_string(), 1);
         }
         handled
+    }
+
+    /// The current filter of the group whose dead letters are selected.
+    fn filter(&self) -> Option<Filter> {
+        let record = self.manager.queue_record(self.list.group.as_ref()?);
+        let text = record.definition.settings.filter.as_deref().filter(|_| !record.topics.is_empty())?;
+        Filter::parse(text).ok()
     }
 
     /// The original record, or `None` if the dead letter has no copy and retention has deleted the record.
