@@ -759,6 +759,7 @@ groups:
       # count.
       #
       # 1. Add workers, or increase or remove the topic's `retention_bytes` (cause `size`) or `max_retention_delay` (cause `delay`).
+      #    The cause is also `delay` for expired SQS messages, and for a group with `hold_retention=false`.
       # 2. Produce the lost records again.
       - alert: FlotillaQueueRecordsDropped
         expr: 'increase(flotilla_queue_dropped_records_total{cause!="trim"}[15m]) > 0'

@@ -547,6 +547,11 @@ class Site:
                 letters = self.call("Queue/ListDeadLetters", group_id=name, topic=topic).get("dead_letters", [])
                 stored_in = group["queue_policy"].get("dead_letter_topic", f"{topic}.{name}.dlq")
                 found |= {f"dead_letters {stored_in}": {"count": len(letters)}} if letters else {}
+        for stored_in in [key.removeprefix("topic ") for key in found if re.fullmatch(r"topic .*\.dlq", key)]:
+            # They outlive their queue.
+            topic, name, _ = stored_in.split(".")
+            letters = self.call("Queue/ListDeadLetters", group_id=name, topic=topic).get("dead_letters", [])
+            found |= {f"dead_letters {stored_in}": {"count": len(letters)}} if letters else {}
         for schedule in self._list("Queue/ListSchedules", "schedules"):
             found[f"schedule {schedule['name']}"] = schedule | {"next_times": None}
         for acl in self._list("Admin/ListAcls", "acls", exact=True):

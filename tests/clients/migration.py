@@ -2,6 +2,7 @@
 
 import os
 import re
+import subprocess
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -136,6 +137,16 @@ def operator(tmp_path: Path, kafka: ApacheKafka, target: Nodes) -> Iterator[Sess
     path = f"{tmp_path / 'bin'}:{target.server.parent}:{os.environ['PATH']}"
     with start_session(tmp_path, {"PATH": path, "HOME": str(tmp_path), **target.variables}, blocks("sh", own)) as session:
         yield session
+
+
+def test_a_deny_for_one_host_is_copied_for_all_hosts(tmp_path: Path) -> None:
+    lines = ["ResourcePattern(resourceType=TOPIC, name=orders, patternType=LITERAL)"]
+    lines += [f"(principal=User:a, host=192.0.2.1, operation=READ, permissionType={kind})" for kind in ("ALLOW", "DENY")]
+    (tmp_path / "acls.txt").write_text("".join(f"{line}\n" for line in lines))
+    (loop,) = [block for block in blocks("sh", {}) if "kafka-acls.sh --add" in block]
+    script = f'on_flotilla() {{ echo "${{@: -2}}"; }}\n{loop}'
+    output = subprocess.run(["bash", "-ec", script], cwd=tmp_path, check=True, capture_output=True, text=True).stdout
+    assert output.splitlines() == ["--allow-host 192.0.2.1", "--deny-host *"]
 
 
 @pytest.mark.timeout(1200)

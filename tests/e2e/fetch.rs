@@ -99,7 +99,7 @@ async fn a_consumer_reads_the_past_from_disk_and_the_present_from_memory() {
             let delivery = producer.send(TOPIC, Record::new(encode(value, 4000))).await.expect("taken");
             drop(delivery);
         }
-        producer.close().await;
+        producer.close().await.unwrap();
     }
     let mut consumer = client.consumer(ConsumerOptions::default());
     consumer.assign(TOPIC, types::PartitionId(0), Position::Start).expect("assigned");

@@ -19,6 +19,7 @@ mod conformance;
 mod connections;
 mod dashboards;
 mod dedup;
+mod defaults;
 mod definitions;
 mod demo;
 mod escaping;

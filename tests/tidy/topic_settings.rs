@@ -54,6 +54,7 @@ fn proto_type(kind: Kind) -> &'static str {
         Kind::Bool => "bool",
         Kind::Subject | Kind::Message | Kind::Subjects => "string",
         Kind::SchemaFraming => "flotilla.v1.TopicConfig.SchemaFraming",
+        Kind::KeyHash => "flotilla.v1.TopicConfig.Partitioner",
         Kind::SchemaCheck => "flotilla.v1.TopicConfig.SchemaCheck",
         Kind::Cleanup => "flotilla.v1.TopicConfig.Cleanup",
     }

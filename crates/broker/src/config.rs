@@ -53,9 +53,9 @@ pub struct Config {
     #[setting(default = "2m", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub produce_timeout_max: Duration,
-    /// Whether `Send` and the HTTP API copy a request's `baggage` to its records, where every reader of the topic can
-    /// see it.
-    #[setting(default = true)]
+    /// Whether `Send`, the HTTP API and SQS copy a request's `baggage` to its records, where every reader of the topic
+    /// can see it.
+    #[setting(default = false)]
     pub store_baggage: bool,
     /// Compressed bodies of at least this size are validated on the work pool instead of the connection's task.
     /// Decompressing this much takes about 0.1 ms.
@@ -264,8 +264,8 @@ pub struct GroupsConfig {
     #[setting(default = 1000)]
     pub members_max: u32,
     /// Committed offsets expire after this time, measured in log time, if the group has no members or no member
-    /// subscribes to their topic. At least 10ms.
-    #[setting(default = "7d")]
+    /// subscribes to their topic. With 0, they stay until their topic or group is deleted, or the coordinator is full.
+    #[setting(default = "0s")]
     #[serde(with = "flotilla_types::duration")]
     pub offsets_expiry: Duration,
     /// Maximum number of heartbeats that this node holds as coordinator. Further heartbeats get an immediate response.
@@ -401,7 +401,6 @@ impl Config {
             ("groups.session_timeout_max", self.groups.session_timeout_max),
             ("groups.heartbeat_interval", self.groups.heartbeat_interval),
             ("groups.rebalance_timeout_max", self.groups.rebalance_timeout_max),
-            ("groups.offsets_expiry", self.groups.offsets_expiry),
         ];
         for (key, value) in intervals {
             if value < Duration::from_millis(10) {

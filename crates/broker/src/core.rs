@@ -46,7 +46,9 @@ pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub use registration::Registration;
 pub(crate) use silence::Silences;
 pub(crate) use skipped::skipped_offsets;
-pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues, passes_jobs};
+pub(crate) use trim::{
+    DropCause, ForcedTrim, PartitionLimits, SaveDeadLetters, Trims, of_queues, passes_jobs,
+};
 pub(crate) use watermarks::Watermarks;
 
 use crate::access::quotas::Quotas;

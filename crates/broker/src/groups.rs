@@ -6,6 +6,7 @@
 //! replicated. `watch` is a single background task for all groups of a node: it expires sessions, reports rebalances
 //! and sends topic metadata to the coordinators. An idle group costs only an entry in a set of deadlines.
 
+pub(crate) mod abandoned;
 pub(crate) mod blockers;
 pub mod classic;
 pub(crate) mod commit;

@@ -12,6 +12,7 @@ mod error;
 mod in_sync;
 mod join;
 mod kafka;
+pub(crate) mod keys;
 mod leases;
 mod pacing;
 mod pending;
@@ -147,7 +148,7 @@ impl Writer {
         proposed.unwrap_or_else(|error| self.reject(error)).with_trace(trace)
     }
 
-    fn reject(&self, error: Error) -> Pending {
+    pub fn reject(&self, error: Error) -> Pending {
         metrics::count(&self.metrics.produce_errors, error.describe().reason);
         Pending::refused(error)
     }
@@ -183,7 +184,8 @@ impl Writer {
         };
         of_partition.ticket = ticket;
         let dedup_window = topic.resolved.dedup_window.or(request.default_dedup_window);
-        let rules = Rules { hash_ids: dedup_window.is_some(), ..self.rules(topic) };
+        let placement = keys::KeyPlacement::required(topic, request.partition, &shard);
+        let rules = Rules { hash_ids: dedup_window.is_some(), placement, ..self.rules(topic) };
         let (mut request, checked) = if topic.resolved.schema_subject {
             Box::pin(self.check_with_schema(request, rules)).await?
         } else {
@@ -212,8 +214,11 @@ impl Writer {
             max_timestamp,
             invalid,
             keyless,
+            misplaced,
             has_queue_times,
+            last_due,
         } = checked;
+        let dedup_window = dedup_window.filter(|_| !message_ids.is_empty());
         if let Some(body) = rewritten {
             request.body = body;
             check::before(&request, topic.resolved.max_batch_bytes)?;
@@ -250,7 +255,15 @@ impl Writer {
             self.metrics.schema_invalid_records.inc_by(invalid.records.len() as u64);
             return Err(Error::Schema(invalid));
         }
-        if let Some(error) = untimely.filter(|_| !is_retry()) {
+        let misplaced = misplaced.map(|(index, expected)| Error::MisplacedKey {
+            topic: topic.name.clone(),
+            index,
+            partition: request.partition,
+            expected,
+            hash: topic.resolved.partitioner,
+        });
+        let unkept = self.check_delay(topic, &shard, last_due.saturating_sub(append_time)).err();
+        if let Some(error) = untimely.or(misplaced).or(unkept).filter(|_| !is_retry()) {
             return Err(error);
         }
         let required = in_sync::Required::new(
@@ -282,8 +295,34 @@ impl Writer {
         Ok(pending.with_configs(topic.kafka.has_append_time.then_some(append_time), required))
     }
 
+    /// Only a queue group keeps a record beyond the retention time.
+    fn check_delay(
+        &self,
+        topic: &TopicRoute,
+        shard: &flotilla_raft::Shard,
+        delay_ms: i64,
+    ) -> Result<(), Error> {
+        match topic.resolved.retention {
+            Some(retention)
+                if delay_ms >= retention.as_millis() as i64 && !self.has_queue_group(topic, shard) =>
+            {
+                Err(Error::NoQueue { topic: topic.name.clone(), retention })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A new partition may lack the groups of its topic, and this node's replica of the controller may lag.
+    pub fn has_queue_group(&self, topic: &TopicRoute, shard: &flotilla_raft::Shard) -> bool {
+        shard.read(|state| state.partition().is_some_and(|partition| !partition.queues().is_empty()))
+            || self.read_controller(|state| state.queue_groups().of_topic(topic.id).next().is_some())
+                == Ok(true)
+    }
+
     fn rules(&self, topic: &TopicRoute) -> Rules {
         Rules {
+            now: self.clock.wall(),
+            placement: None,
             hash_ids: false,
             require_keys: topic.resolved.cleanup.is_compacted(),
             max_record_bytes: self.max_record_bytes(topic),

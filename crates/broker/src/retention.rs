@@ -8,9 +8,10 @@ mod confirmation;
 mod settings_tests;
 
 use crate::core::followers::Followers;
-use crate::core::{DropCause, of_queues, passes_jobs};
+use crate::core::{DropCause, PartitionLimits, of_queues, passes_jobs};
 use crate::expiry::{Kept, Limits, Standing, deletion_time, standing, start_by_size, start_by_time};
 use crate::fetch::{self, Reader};
+use crate::queue::admin::jobs::ExpiryCursor;
 use crate::queue::{self, QueueManager};
 use crate::routes::TopicRoute;
 use crate::telemetry::metrics::GroupPartitionLabels;
@@ -32,6 +33,8 @@ const CHECKPOINT_EVERY: Duration = Duration::from_secs(24 * 3600);
 const GROUPS_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Longest time that retention by time waits for a partition's first such check.
 const GROUPS_CHECK_TIMEOUT: Duration = Duration::from_secs(3600);
+/// Interval between two searches for the records that dead letters refer to.
+const REFERENCES_INTERVAL: Duration = Duration::from_secs(60);
 /// Pairs of group and partition in the metric of records past their retention.
 const SHOWN_MAX: usize = 1_000;
 
@@ -50,6 +53,9 @@ struct Memory {
     kept: Kept,
     observed: Option<Observed>,
     groups: GroupsCheck,
+    expiry: ExpiryCursor,
+    /// The first record that a dead letter without a copy needs, and when that was determined.
+    referenced: Option<(Offset, Monotonic)>,
 }
 
 /// Whether a partition has all queue groups of its topic.
@@ -70,6 +76,8 @@ enum GroupsCheck {
 struct Due {
     /// The records below this offset are deleted once all queue groups have settled them.
     if_settled: Offset,
+    /// The records below this offset are older than the retention time.
+    expired: Offset,
     /// The records below this offset are deleted in any case.
     forced: Offset,
     cause: DropCause,
@@ -103,7 +111,8 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
         let lost = routes.healing.get(&placed.shard).map(|healing| &healing.lost[..]).unwrap_or_default();
         followers.note(queues.info.id, placed.replicas.len(), lost, replicas.iter().zip(lags));
         let mut memory = before.remove(&placed.shard).unwrap_or_default();
-        match find_due(&queues.log.reader, &shard, &topic.resolved, &mut memory).await {
+        match find_due(&queues.log.reader, &shard, &queues.partition_limits(topic, &shard), &mut memory).await
+        {
             Ok(_) if topic.is_read_only() => drop(queues.expired.lock().remove(&placed.shard)),
             Ok(Some(records)) => due.push((topic, shard.clone(), records)),
             Ok(None) => maintain(&queues.log.reader, &shard, &topic.resolved),
@@ -136,17 +145,20 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
 async fn find_due(
     reader: &Reader,
     shard: &Shard,
-    config: &ResolvedSettings,
+    limits: &PartitionLimits,
     memory: &mut Memory,
 ) -> Result<Option<Due>, fetch::Error> {
+    let config = &limits.settings;
     let (standing, now) = (shard.read(standing), deletion_time(reader));
     let by_time = start_by_time(reader, shard, &standing, config.retention, now).await?;
     let by_time = by_time.max(start_by_observation(reader, &standing, config, now, &mut memory.observed));
     let by_size = start_by_size(reader, shard, &standing, config.retention_bytes, &mut memory.kept).await?;
+    let (if_settled, by_size) =
+        if limits.has_default_size { (by_time.max(by_size), Offset(0)) } else { (by_time, by_size) };
     let longest = Limits::of(config).longest;
     let mut by_delay = Offset(0);
-    if by_time > standing.log_start {
-        reader.expired.lock().insert(shard.id(), by_time);
+    if if_settled > standing.log_start {
+        reader.expired.lock().insert(shard.id(), if_settled);
         by_delay = start_by_time(reader, shard, &standing, longest, now).await?;
     } else {
         reader.expired.lock().remove(&shard.id());
@@ -157,11 +169,13 @@ async fn find_due(
         && of_queues(shard, Queue::retained_from).iter().any(|(_, first)| *first < standing.log_start);
     let (forced, cause) = match by_delay.max(by_size) {
         _ if ends_passed_jobs => (standing.next_offset, DropCause::Delay),
-        forced if forced <= standing.log_start => (Offset(0), DropCause::Size),
+        forced if forced <= standing.log_start => {
+            (Offset(0), if if_settled > by_time { DropCause::Size } else { DropCause::Delay })
+        }
         forced => (forced, if by_delay > by_size { DropCause::Delay } else { DropCause::Size }),
     };
-    let is_due = by_time > standing.log_start || forced > Offset(0);
-    Ok(is_due.then_some(Due { if_settled: by_time, forced, cause, now }))
+    let is_due = if_settled > standing.log_start || forced > Offset(0);
+    Ok(is_due.then_some(Due { if_settled, expired: by_time, forced, cause, now }))
 }
 
 /// Proposes a later log start, if the settings are confirmed and the queue groups allow it.
@@ -173,7 +187,7 @@ async fn delete(
     memory: &mut Memory,
     confirmation: &mut Confirmation<'_>,
 ) {
-    let Due { if_settled, forced, cause, now } = due;
+    let Due { if_settled, expired, forced, cause, now } = due;
     let limit = queues.retention_limit(topic, shard.id()).unwrap_or(Offset(u64::MAX));
     let (mut if_settled, forced) = (if_settled.min(limit), forced.min(limit));
     memory.groups = check_groups(queues, shard, topic, memory.groups).await;
@@ -194,11 +208,28 @@ async fn delete(
         tracing::warn!(shard = %shard.id(), %error, "retention by time waits for the partition's queue groups");
         if_settled = Offset(0);
     }
+    // The partition may have received its groups since `due` was determined.
+    let limits = queues.partition_limits(topic, shard);
+    let is_forced = cause == DropCause::Size || limits.settings.max_retention_delay.is_some();
+    let forced = if is_forced { forced } else { Offset(0) };
+    if let Some(group) = &limits.sqs_queue
+        && let Err(error) = queues.expire_messages(shard, group, expired, &mut memory.expiry).await
+    {
+        tracing::warn!(shard = %shard.id(), %error, "the expiry of SQS messages is postponed to the next round");
+    }
+    let clock = queues.clock.monotonic();
+    memory.referenced = match memory.referenced.filter(|(_, at)| clock.since(*at) < REFERENCES_INTERVAL) {
+        None => {
+            queues.first_referenced(topic, shard).await.filter(|first| *first < if_settled).zip(Some(clock))
+        }
+        recent => recent,
+    };
+    let if_settled = memory.referenced.map_or(if_settled, |(first, _)| first.min(if_settled));
     if let Err(error) = queues.skip_to_first_letter(shard, if_settled).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot prepare queue groups for retention");
     }
     let forced = queues.save_dead_letters(shard, forced, cause).await;
-    let passes = || passes_jobs(&topic.resolved) && queues.propose_passing_trim(shard, if_settled, now);
+    let passes = || passes_jobs(&limits.settings) && queues.propose_passing_trim(shard, if_settled, now);
     if confirmation.confirm(topic, shard.id()).await
         && (passes() || queues.propose_trim(shard, if_settled, forced, now))
     {

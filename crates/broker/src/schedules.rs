@@ -298,7 +298,12 @@ fn describe(spec: ScheduleSpec, schedule: Schedule) -> ScheduleInfo {
 /// The partition of a schedule's key with the current partition count.
 fn key_partition(state: &Controller, definition: &ScheduleDefinition) -> Option<PartitionId> {
     let key = definition.key.as_deref()?;
-    Some(key_hash::partition_for(key, state.topic_by_id(definition.topic)?.1.partitions.len() as u32))
+    let (_, topic) = state.topic_by_id(definition.topic)?;
+    Some(key_hash::partition_with(
+        topic.config.partitioner.unwrap_or_default(),
+        key,
+        topic.partitions.len() as u32,
+    ))
 }
 
 fn with_spec(state: &Controller, name: &str, schedule: &Schedule) -> Option<(ScheduleSpec, Schedule)> {

@@ -17,6 +17,8 @@ use flotilla_types::{Monotonic, TimestampMs, duration, format, position};
 use serde_json::{Value, json};
 use std::time::Duration;
 
+/// The default length of a table on a terminal.
+const TERMINAL_ROWS: usize = 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// `flush` fails after this many failed attempts of the cluster, which take about 30 seconds.
 const ATTEMPTS_MAX: u32 = 5;
@@ -37,9 +39,9 @@ pub enum Command {
         /// List only the points at or before this time, such as 2026-11-01T10:00Z or -1h
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
         at: Option<String>,
-        /// Maximum number of points
-        #[arg(short = 'n', long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
-        num: u32,
+        /// Maximum number of points [default: all, or 20 in a table on a terminal]
+        #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+        num: Option<u32>,
         #[command(flatten)]
         output: OutputArgument,
     },
@@ -146,8 +148,13 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::List { topic, at, num, output } => {
             let (printer, at) = (output.printer(&POINT)?, parse_at(session, at.as_deref())?);
             let admin = session.client().await?.admin();
-            let points = admin.restore_points(topic.as_deref(), at, num as usize).await?;
-            printer.list(points.iter().map(point_row).collect())
+            let limit = printer.limit(num.map(|num| num as usize), TERMINAL_ROWS);
+            let points = admin.restore_points(topic.as_deref(), at, limit).await?;
+            printer.list(points.iter().map(point_row).collect())?;
+            if num.is_none() && points.len() == limit {
+                eprintln!("showing the newest {limit} points; increase --num to search for more");
+            }
+            Ok(())
         }
         Command::Flush { output } => flush(session, output.printer(&POINT)?).await,
         Command::Verify { point, full, output } => {

@@ -15,7 +15,7 @@ use std::time::Duration;
 pub(crate) const PRECEDENCE: &str = "Global options are accepted before and after the subcommand. Each setting, \
     including the token, comes from the first source that sets it: -X, the setting's own option, the profile named by \
     --profile, the setting's environment variable, and finally the profile named by FLOTILLA_PROFILE or the current \
-    profile.";
+    profile. Unless --profile names it, a profile's credentials apply only to its own endpoints.";
 
 /// The headings of the top-level help, with their commands.
 const GROUPS: &[(&str, &[&str])] = &[

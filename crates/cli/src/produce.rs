@@ -26,7 +26,8 @@ use flotilla_client::{
     Admin, Client, Error, Header, Producer, ProducerOptions, TimedRecord, TransactionOptions,
 };
 use flotilla_types::plural::counted_as;
-use flotilla_types::{Clock, PartitionId, Reason, limits};
+use flotilla_types::topic::KeyHash;
+use flotilla_types::{PartitionId, Reason, limits};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,18 +61,26 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
     let deliveries =
         Deliveries::new(arguments.print_deliveries.then_some(Line::Columns), session.is_verbose());
     let report = Report { deliveries, progress: session.progress("produced"), printer: Some(printer) };
-    produce(session, &client, arguments, (source, format), report).await
+    produce(&client, arguments, (source, format), report).await
 }
 
 /// Produces jobs, and prints the address of each.
 pub(crate) async fn send_jobs(session: &Session, client: &Client, jobs: Jobs) -> Result<(), Failed> {
     let Jobs { topic, values, key, headers, delay, expire_after } = jobs;
+    // If the lookup fails, the node refuses a key in the wrong partition.
+    let is_crc32 = key.is_some()
+        && client
+            .admin()
+            .describe_topic(&topic)
+            .await
+            .is_ok_and(|of| of.settings.partitioner == Some(KeyHash::Crc32));
     let arguments = Arguments {
         key,
         headers,
         deliver_after: delay,
         expire_after,
-        skips_blank_lines: true,
+        are_jobs: true,
+        partitioner: if is_crc32 { PartitionerName::Crc32 } else { PartitionerName::default() },
         ..Arguments::of_topic(&topic)
     };
     let input = if values.is_empty() {
@@ -81,7 +90,7 @@ pub(crate) async fn send_jobs(session: &Session, client: &Client, jobs: Jobs) ->
     };
     let deliveries = Deliveries::new(Some(Line::Address(topic)), session.is_verbose());
     let progress = Progress::new("sent", false, Arc::clone(&session.clock));
-    produce(session, client, arguments, input, Report { deliveries, progress, printer: None }).await
+    produce(client, arguments, input, Report { deliveries, progress, printer: None }).await
 }
 
 /// What a command prints about its records.
@@ -93,7 +102,6 @@ struct Report {
 }
 
 async fn produce(
-    session: &Session,
     client: &Client,
     arguments: Arguments,
     (source, format): (Source, InputFormat),
@@ -119,7 +127,7 @@ async fn produce(
     if encoder.is_some() && !is_raw && !keeps_blank_lines {
         records.expect_json_values();
     }
-    if arguments.skips_blank_lines {
+    if arguments.are_jobs {
         records.skip_blank_lines();
     }
     if arguments.tombstone {
@@ -129,8 +137,8 @@ async fn produce(
     arguments.ineffective_options().iter().for_each(|warning| warn(warning));
     let mut sending = Sending {
         copy_check: (!is_raw).then(|| CopyCheck::new(admin.clone())),
-        times_check: Some(admin),
-        clock: Arc::clone(&session.clock),
+        // The node creates the queue group of jobs.
+        times_check: (!arguments.are_jobs).then_some(admin),
         partition: arguments.partition.map(PartitionId),
         headers: headers(&arguments.headers),
         source,
@@ -146,6 +154,7 @@ async fn produce(
     }
     let ended = match sending.arguments.transactional_id.clone() {
         Some(id) => sending.in_transactions(client, id, options).await,
+        None if sending.arguments.are_jobs => sending.all(&client.producer(options).for_jobs()).await,
         None => sending.all(&client.producer(options)).await,
     };
     let summary = sending.deliveries.stored();
@@ -232,7 +241,6 @@ struct Sending {
     arguments: Arguments,
     /// For the check that delivery and expiry times have an effect. `None` once it has run.
     times_check: Option<Admin>,
-    clock: Arc<dyn Clock>,
     source: Source,
     records: Records,
     encoder: Option<Encoder>,
@@ -253,7 +261,8 @@ impl Sending {
         let ended = self.until_end(producer, &mut signals).await;
         let interrupted = matches!(ended, Err(Failed::Interrupted));
         let rest = async {
-            producer.flush().await;
+            // Each delivery reports its own failure.
+            producer.flush().await.ok();
             self.deliveries.settle_all().await
         };
         let patience = async {
@@ -429,11 +438,10 @@ impl Sending {
             record = record.routing_key(routing_key);
         }
         let bytes = record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len);
-        let now = self.clock.wall();
-        let at = |after: Duration| now.saturating_add_unsigned(after.as_millis() as u64);
-        let deliver_at = self.arguments.deliver_after.map(at).or(deliver_at);
-        let expire_at = self.arguments.expire_after.map(at).or(expire_at);
-        let record = TimedRecord { record, deliver_at, expire_at }.schema_id(schema_id);
+        let record = TimedRecord { record, deliver_at, expire_at }
+            .schema_id(schema_id)
+            .delay(self.arguments.deliver_after)
+            .expire_after(self.arguments.expire_after);
         let sent = target.send(&self.arguments.topic, self.partition, record).await;
         self.progress.count(bytes);
         let origin = Origin { number: self.progress.records, line: self.records.line() };

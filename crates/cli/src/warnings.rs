@@ -98,9 +98,8 @@ pub(crate) async fn of_record_times(admin: &Admin, topic: &str, delay: Option<Du
         if print_from_node(admin.record_time_warnings(topic, delay).await)? {
             return Ok(());
         }
-        let retention = admin.describe_topic(topic).await?.settings.resolved().retention;
         if !admin.queue_groups().await?.iter().any(|group| group.topics.iter().any(|name| name == topic)) {
-            warn(&text::without_queue_group(topic, delay, retention));
+            warn(&text::without_queue_group(topic));
         }
         Ok(())
     })
@@ -162,20 +161,6 @@ pub(crate) fn of_unreachable(nodes: &[NodeId]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn times_without_a_queue_group_have_one_warning() {
-        let (hour, day) = (Some(Duration::from_secs(3_600)), Some(Duration::from_secs(86_400)));
-        for (delay, retention, expected) in [
-            (None, day, "apply only to queue groups"),
-            (hour, day, "apply only to queue groups"),
-            (day, None, "apply only to queue groups"),
-            (day, day, "only a queue group keeps records longer"),
-        ] {
-            let warning = text::without_queue_group("t", delay.unwrap_or_default(), retention);
-            assert!(warning.contains(expected), "{warning}");
-        }
-    }
 
     #[tokio::test(start_paused = true)]
     async fn a_check_that_times_out_is_reported() {

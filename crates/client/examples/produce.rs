@@ -18,6 +18,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         let stored = delivery.await?;
         println!("partition {} offset {}", stored.partition, stored.offset);
     }
-    producer.close().await;
+    producer.close().await?;
     Ok(())
 }

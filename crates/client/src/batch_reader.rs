@@ -122,6 +122,7 @@ fn consumed(
         message_id,
         deliver_at_ms,
         expire_at_ms,
+        ..
     } = record;
     ConsumedRecord {
         topic: topic.clone(),

@@ -15,6 +15,7 @@
 
 use flotilla_filter::key_hash;
 use flotilla_types::PartitionId;
+use flotilla_types::topic::KeyHash;
 
 /// The hash function that maps a key to a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,7 +38,7 @@ impl Partitioner {
     pub fn partition_for(self, key: &[u8], partitions: u32) -> PartitionId {
         match self {
             Self::Murmur2 => key_hash::partition_for(key, partitions),
-            Self::Crc32 => PartitionId(crc32fast::hash(key) % partitions.max(1)),
+            Self::Crc32 => key_hash::partition_with(KeyHash::Crc32, key, partitions),
         }
     }
 }

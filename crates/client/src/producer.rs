@@ -7,7 +7,7 @@
 //! - The producer's own retries never create duplicates, unless [`ProducerOptions::idempotence`] is disabled.
 //! - Every [`Delivery`] completes with an offset, with an error that guarantees that the record was not
 //!   stored, or with an error whose class indicates an unknown outcome.
-//! - A failure that the application does not receive from its [`Delivery`] is returned by [`Producer::try_flush`],
+//! - A failure that the application does not receive from its [`Delivery`] is returned by [`Producer::flush`],
 //!   fails the queue handler that sent the record, and suspends the client's [offset commits](crate::groups).
 //! - In a topic with a deduplication window, a record with a repeated message ID is reported as a duplicate,
 //!   even if the original is in the same batch or still in flight.
@@ -74,6 +74,7 @@ pub(crate) struct Shared {
     pub(crate) streams: ProduceStreams,
     pub(crate) budget: Budget,
     pub(crate) identities: Identities,
+    pub(crate) sends_jobs: AtomicBool,
     /// Bytes that more records may take.
     buffer: Arc<Semaphore>,
     /// Batches that have not ended, by id.
@@ -207,6 +208,7 @@ impl Producer {
             client,
             budget: Budget::new(),
             identities: Identities::default(),
+            sends_jobs: AtomicBool::new(false),
             buffer: Arc::new(Semaphore::new(options.buffer_bytes)),
             unsettled: Mutex::new(BTreeSet::new()),
             batch_ended: Notify::new(),
@@ -263,6 +265,14 @@ impl Producer {
         let endpoints: BTreeSet<String> = leaders.map(|leader| leader.endpoint.clone()).collect();
         futures::future::join_all(endpoints.iter().map(|endpoint| streams.to(endpoint))).await;
         Ok(())
+    }
+
+    /// Declares that its records are jobs. A topic without a queue group then gets the one of its name, as from its first
+    /// worker, so that retention keeps them.
+    #[must_use]
+    pub fn for_jobs(self) -> Self {
+        self.shared.sends_jobs.store(true, Ordering::Relaxed);
+        self
     }
 
     /// Queues a record for the partition that [`crate::partitioner`] selects. If the buffer is full, waits
@@ -399,8 +409,14 @@ impl Producer {
     }
 
     /// Sends all buffered records without lingering, and waits until every record queued before this call has
-    /// succeeded or failed. Each [`Delivery`] reports its own outcome. If you drop deliveries, use [`Self::try_flush`].
-    pub async fn flush(&self) {
+    /// succeeded or failed. Returns the first failure that no [`Delivery`] or earlier call has returned.
+    pub async fn flush(&self) -> Result<()> {
+        self.drain().await;
+        self.shared.client.outcomes.flush(self.key).await
+    }
+
+    /// Like [`Self::flush`], but leaves the failures to their deliveries.
+    pub(crate) async fn drain(&self) {
         let last = self.shared.next_batch.load(Ordering::Relaxed);
         self.each_queue(|queue| queue.batcher.lock().flush(last));
         loop {
@@ -414,18 +430,18 @@ impl Producer {
         }
     }
 
-    /// Like [`Self::flush`], and returns the first failure that no [`Delivery`] or earlier call has returned.
+    /// Another name for [`Self::flush`].
     pub async fn try_flush(&self) -> Result<()> {
-        self.flush().await;
-        self.shared.client.outcomes.flush(self.key).await
+        self.flush().await
     }
 
-    /// Stops accepting records, sends the buffered ones and waits until all have succeeded or failed. If you drop
-    /// deliveries, call [`Self::try_flush`] first.
-    pub async fn close(self) {
+    /// Stops accepting records, sends the buffered ones and waits until all have succeeded or failed. Returns a failure as
+    /// [`Self::flush`] does.
+    pub async fn close(self) -> Result<()> {
         self.closed.store(true, Ordering::Release);
         self.each_queue(|queue| queue.batcher.lock().closed = true);
         self.pipelines.join().await;
+        self.shared.client.outcomes.flush(self.key).await
     }
 
     /// Returns the warnings since the last call. Each kind is raised once per topic, when a record is queued,

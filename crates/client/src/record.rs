@@ -6,6 +6,7 @@ use flotilla_proto::v1;
 use flotilla_types::trace::{CORRELATION_ID, TRACEPARENT, TraceContext, correlation_text};
 use flotilla_types::{Offset, PartitionId, ProducerEpoch, ProducerId, Term, TimestampMs, TopicName, limits};
 use prost::Message;
+use std::time::Duration;
 
 /// A record header.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,6 +107,11 @@ impl Record {
         TimedRecord { expire_at: Some(at), ..self.into() }
     }
 
+    /// See [`ProducerRecord::delay`]. Call it after the other setters.
+    pub fn delay(self, delay: Duration) -> ProducerRecord {
+        ProducerRecord::from(self).delay(delay)
+    }
+
     /// Declares the registered schema in which the value is encoded. Call it after the other setters.
     pub fn schema_id(self, id: impl Into<Option<i32>>) -> ProducerRecord {
         TimedRecord::from(self).schema_id(id)
@@ -144,7 +150,7 @@ impl TimedRecord {
 
     /// See [`Record::schema_id`].
     pub fn schema_id(self, id: impl Into<Option<i32>>) -> ProducerRecord {
-        ProducerRecord { timed: self, schema_id: id.into() }
+        ProducerRecord { timed: self, schema_id: id.into(), delay: None, expire_after: None }
     }
 }
 
@@ -162,11 +168,28 @@ pub struct ProducerRecord {
     pub timed: TimedRecord,
     /// The schema of the value. It is stored once per batch, so a different ID starts a new batch.
     pub schema_id: Option<i32>,
+    /// See [`ProducerRecord::delay`].
+    pub delay: Option<Duration>,
+    /// See [`ProducerRecord::expire_after`].
+    pub expire_after: Option<Duration>,
+}
+
+impl ProducerRecord {
+    /// Delivers the record to [queue](crate::queue) workers this long after it is stored. Unlike a delivery time, which it
+    /// replaces, it does not depend on this machine's clock.
+    pub fn delay(self, delay: impl Into<Option<Duration>>) -> Self {
+        Self { delay: delay.into(), ..self }
+    }
+
+    /// Like [`Self::delay`], for the expiry time.
+    pub fn expire_after(self, time: impl Into<Option<Duration>>) -> Self {
+        Self { expire_after: time.into(), ..self }
+    }
 }
 
 impl<R: Into<TimedRecord>> From<R> for ProducerRecord {
     fn from(record: R) -> Self {
-        Self { timed: record.into(), schema_id: None }
+        record.into().schema_id(None)
     }
 }
 
@@ -301,8 +324,16 @@ impl Encodable {
         now: TimestampMs,
         traced: bool,
     ) -> Result<Self, InvalidRecord> {
-        let ProducerRecord { timed: TimedRecord { record, deliver_at, expire_at }, schema_id } =
-            record.into();
+        let ProducerRecord {
+            timed: TimedRecord { record, deliver_at, expire_at },
+            schema_id,
+            delay,
+            expire_after,
+        } = record.into();
+        let [delay_ms, expire_after_ms] = [delay, expire_after]
+            .map(|time| time.map(|time| i64::try_from(time.as_millis()).unwrap_or(i64::MAX)));
+        // Nodes of version 0.4 read only the times.
+        let after = |ms: i64| now.saturating_add(ms);
         let given = if traced { Given::of(&record) } else { Given::Nothing };
         let has_place = record.headers.len() < limits::RECORD_MAX_HEADERS;
         let room = if traced && has_place && given.takes_header() { TRACEPARENT_BYTES } else { 0 };
@@ -317,8 +348,10 @@ impl Encodable {
             value: record.value,
             headers,
             message_id: record.message_id,
-            deliver_at_ms: deliver_at,
-            expire_at_ms: expire_at,
+            deliver_at_ms: delay_ms.map(after).or(deliver_at),
+            expire_at_ms: expire_after_ms.map(after).or(expire_at),
+            delay_ms,
+            expire_after_ms,
         };
         let bytes = content_len(&wire);
         if bytes > limits::LARGE_RECORD_MAX_BYTES {

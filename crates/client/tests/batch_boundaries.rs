@@ -86,7 +86,7 @@ async fn produce(
     for text in input.split(' ') {
         deliveries.push(producer.send_to(TOPIC, P0, record(text)).await.unwrap());
     }
-    producer.close().await;
+    producer.close().await.unwrap();
     Ok(outcomes(deliveries).await)
 }
 

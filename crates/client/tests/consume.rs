@@ -20,7 +20,7 @@ async fn filled(mock: &Mock, records: u32, compression: Compression) -> Client {
         let record = Record::new(n.to_string()).timestamp(1_000 + i64::from(n));
         drop(producer.send_to(TOPIC, PartitionId(n % partitions), record).await.unwrap());
     }
-    producer.close().await;
+    producer.close().await.unwrap();
     client
 }
 
@@ -193,7 +193,7 @@ async fn what_is_fetched_ahead_is_bounded() {
     for _ in 0..200 {
         drop(producer.send_to(TOPIC, P0, Record::new(vec![b'x'; 10_000])).await.unwrap());
     }
-    producer.close().await;
+    producer.close().await.unwrap();
     let bounded =
         ConsumerOptions { prefetch_bytes: 200_000, partition_bytes: 1, ..ConsumerOptions::default() };
     let mut consumer = client.consumer(bounded);

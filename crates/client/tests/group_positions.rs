@@ -21,7 +21,7 @@ async fn fill(mock: &Mock, client: &Client, records: u32) {
         let record = Record::new(n.to_string());
         drop(producer.send_to(TOPIC, PartitionId(n % partitions), record).await.unwrap());
     }
-    producer.close().await;
+    producer.close().await.unwrap();
 }
 
 async fn read(consumer: &mut GroupConsumer, count: usize) -> Vec<(u32, u64)> {

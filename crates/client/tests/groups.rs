@@ -36,7 +36,7 @@ async fn fill(mock: &Mock, client: &Client, records: u32) {
             drop(producer.send_to(TOPIC, PartitionId(partition), record).await.unwrap());
         }
     }
-    producer.close().await;
+    producer.close().await.unwrap();
 }
 
 fn member(client: &Client) -> GroupBuilder {

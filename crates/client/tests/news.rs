@@ -28,7 +28,7 @@ async fn fill(mock: &Mock, client: &Client, records: u32) {
         let record = Record::new(n.to_string());
         drop(producer.send_to(TOPIC, PartitionId(n % partitions), record).await.unwrap());
     }
-    producer.close().await;
+    producer.close().await.unwrap();
 }
 
 /// A leader dies with a batch on its way, and says before that it should be asked much later. The watch tells

@@ -34,7 +34,7 @@ async fn fill(client: &Client, values: std::ops::Range<u32>) {
     for n in values {
         drop(producer.send_to(TOPIC, PartitionId(n % 2), Record::new(n.to_string())).await.unwrap());
     }
-    producer.close().await;
+    producer.close().await.unwrap();
 }
 
 fn members(client: &Client) -> GroupBuilder {

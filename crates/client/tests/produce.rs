@@ -345,7 +345,7 @@ async fn keys_choose_partitions_and_keyless_records_spread() {
         let expected = flotilla_client::partitioner::partition_for(key.as_bytes(), 6);
         assert_eq!(delivery.await.unwrap().partition, expected);
     }
-    producer.close().await;
+    producer.close().await.unwrap();
     let keyless: Vec<usize> =
         (0..6).map(|p| mock.values(p).iter().filter(|value| *value == "y").count()).collect();
     assert_eq!(keyless.iter().sum::<usize>(), 600);
@@ -360,12 +360,12 @@ async fn flush_and_close_leave_nothing_behind() {
     for n in 0..100u32 {
         drop(producer.send_to(TOPIC, PartitionId(n % 2), Record::new(n.to_string())).await.unwrap());
     }
-    tokio::time::timeout(PROGRESS, producer.flush()).await.unwrap();
+    tokio::time::timeout(PROGRESS, producer.flush()).await.unwrap().unwrap();
     assert_eq!(mock.values(0).len() + mock.values(1).len(), 100);
     for n in 0..10u32 {
         drop(producer.send_to(TOPIC, P0, Record::new(n.to_string())).await.unwrap());
     }
-    tokio::time::timeout(PROGRESS, producer.close()).await.unwrap();
+    tokio::time::timeout(PROGRESS, producer.close()).await.unwrap().unwrap();
     assert_eq!(mock.values(0).len(), 60);
 }
 

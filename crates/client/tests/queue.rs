@@ -28,7 +28,7 @@ pub async fn fill(mock: &Mock, client: &Client, numbers: std::ops::Range<u32>) {
     for n in numbers {
         drop(producer.send_to(TOPIC, PartitionId(n % partitions), Record::new(n.to_string())).await.unwrap());
     }
-    producer.close().await;
+    producer.close().await.unwrap();
 }
 
 pub fn number(record: &LeasedRecord) -> u32 {

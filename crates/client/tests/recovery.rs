@@ -24,7 +24,7 @@ async fn append(client: &Client, value: &str, count: u64) {
     for _ in 0..count {
         send(&producer, value).await.unwrap();
     }
-    producer.close().await;
+    producer.close().await.unwrap();
 }
 
 async fn start() -> (Mock, Client) {

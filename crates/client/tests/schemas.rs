@@ -44,7 +44,7 @@ async fn each_record_keeps_its_schema_id() {
     for record in &records {
         drop(producer.send_to(TOPIC, P0, record.clone()).await.unwrap());
     }
-    producer.close().await;
+    producer.close().await.unwrap();
     assert_eq!(mock.with_partition(0, |partition| partition.batches.len()), 3);
     let mut consumer = client.consumer(ConsumerOptions::default());
     consumer.assign(TOPIC, P0, Position::Start).unwrap();
@@ -72,7 +72,7 @@ async fn a_refusal_neither_loses_nor_repeats_nor_reorders_records() {
         for record in records() {
             deliveries.push(producer.send_to(TOPIC, P0, record).await.unwrap());
         }
-        producer.close().await;
+        producer.close().await.unwrap();
         assert_eq!(outcomes(deliveries).await, expected);
         assert_eq!(mock.values(0).concat(), log);
         let batches = mock.with_partition(0, |partition| partition.batches.clone());

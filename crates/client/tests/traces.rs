@@ -50,7 +50,7 @@ async fn a_send_is_one_span_and_its_context_is_in_the_request_and_in_the_record(
     let delivery = producer.send(TOPIC, Record::new("a").header("h", "v")).await.unwrap();
     let created = delivery.context().unwrap();
     let stored = delivery.await.unwrap();
-    producer.flush().await;
+    producer.flush().await.unwrap();
     let send = kept.only("send orders");
     assert_eq!((send.kind, send.parent, send.is_error()), (SpanKind::Producer, None, false));
     assert_eq!((send.context, stored.trace), (created, Some(created.trace)));
@@ -126,7 +126,7 @@ async fn a_sampled_client_at_ratio_zero_traces_what_brings_a_context_and_nothing
     let created = context(5, 6, true);
     let headed = Record::new("header").header("traceparent", created.to_string()).header("tracestate", "k=v");
     assert_eq!(send(headed).await.trace, Some(created.trace));
-    producer.flush().await;
+    producer.flush().await.unwrap();
     let sends = kept.named("send orders");
     let [under_parent, under_created] = sends.as_slice() else { panic!("{sends:?}") };
     assert_eq!(under_parent.parent, Some(parent.span));
@@ -164,7 +164,7 @@ async fn records_of_one_batch_have_spans_of_their_own_if_that_is_asked_for() {
     for delivery in deliveries {
         delivery.await.unwrap();
     }
-    producer.flush().await;
+    producer.flush().await.unwrap();
     let send = kept.only("send orders");
     let creates = kept.named("create orders");
     let [first, second] = creates.as_slice() else { panic!("{creates:?}") };
@@ -192,7 +192,7 @@ async fn retries_and_a_new_leader_stay_one_span_with_an_event_each() {
     let delivery = producer.send(TOPIC, Record::new("a")).await.unwrap();
     let stored = delivery.await.unwrap();
     assert!(stored.duplicate);
-    producer.flush().await;
+    producer.flush().await.unwrap();
     let send = kept.only("send orders");
     assert!(!send.is_error());
     assert_eq!(text(&send, "messaging.flotilla.duplicate"), "true");
@@ -217,7 +217,7 @@ async fn retries_and_a_new_leader_stay_one_span_with_an_event_each() {
     kept.spans.lock().clear();
     mock.lead(0, Some(1));
     producer.send(TOPIC, Record::new("b")).await.unwrap().await.unwrap();
-    producer.flush().await;
+    producer.flush().await.unwrap();
     let send = kept.only("send orders");
     let (_, port) = mock.endpoints()[1].rsplit_once(':').map(|(a, p)| (a.to_owned(), p.to_owned())).unwrap();
     assert_eq!(text(&send, "server.port"), port);
@@ -231,7 +231,7 @@ async fn a_send_that_fails_says_why_and_its_error_names_the_trace() {
     let producer = client.producer(ProducerOptions::default());
     mock.script([Fault::Refuse(Failure::new(Reason::PermissionDenied, "not yours"))]);
     let error = producer.send(TOPIC, Record::new("a")).await.unwrap().await.unwrap_err();
-    producer.flush().await;
+    producer.flush().await.unwrap();
     let send = kept.only("send orders");
     assert!(send.is_error());
     assert_eq!(text(&send, "error.type"), "PERMISSION_DENIED");
@@ -250,7 +250,7 @@ async fn what_is_read_is_processed_in_the_trace_it_was_created_in() {
     let (writer, sent) = connect(&mock, |traces| traces.ratio(1.0)).await;
     let producer = writer.producer(ProducerOptions::default());
     producer.send(TOPIC, Record::new("a")).await.unwrap().await.unwrap();
-    producer.flush().await;
+    producer.flush().await.unwrap();
     let send = sent.only("send orders").context;
     let odd = Record::new("b").header("traceparent", "no context");
     producer.send(TOPIC, odd).await.unwrap().await.unwrap();
@@ -451,7 +451,7 @@ async fn a_collector_that_hangs_costs_spans_and_nothing_else() {
     for n in 0..count {
         drop(producer.send(TOPIC, Record::new(format!("{n}"))).await.unwrap());
     }
-    producer.flush().await;
+    producer.flush().await.unwrap();
     assert_eq!(mock.values(0).len(), count);
     let counts = exporter.close().await;
     assert_eq!(counts.exported, 0);
@@ -470,7 +470,7 @@ async fn a_span_has_the_correlation_id_that_all_its_records_share() {
         for id in ids {
             drop(producer.send(TOPIC, Record::new("value").correlation_id(id)).await.unwrap());
         }
-        producer.flush().await;
+        producer.flush().await.unwrap();
         let mut consumer = client.consumer(ConsumerOptions::default());
         consumer.assign(TOPIC, P0, Position::Start).unwrap();
         for _ in ids {

@@ -1,6 +1,15 @@
-//! The default routing of keys to partitions, which clients and nodes share.
+//! The routing of keys to partitions, which clients and nodes share.
 
 use flotilla_types::PartitionId;
+use flotilla_types::topic::KeyHash;
+
+/// The partition of a key in a topic with this `partitioner`.
+pub fn partition_with(hash: KeyHash, key: &[u8], partitions: u32) -> PartitionId {
+    match hash {
+        KeyHash::Murmur2 | KeyHash::Any => partition_for(key, partitions),
+        KeyHash::Crc32 => PartitionId(crc32fast::hash(key) % partitions.max(1)),
+    }
+}
 
 /// The partition that Kafka's Java client selects for a key.
 #[inline]

@@ -27,6 +27,7 @@ pub mod schemas;
 mod settings;
 mod stores;
 pub(crate) mod topic_config;
+mod topic_migration;
 mod topics;
 
 pub use access::{
@@ -258,6 +259,11 @@ impl Controller {
         &self.queue_groups
     }
 
+    /// The topics that have fewer replicas than the default only because the cluster had too few nodes.
+    pub fn awaiting_replicas(&self) -> &std::collections::BTreeSet<TopicId> {
+        self.topics.awaiting_replicas()
+    }
+
     /// The Kafka configs of share groups.
     pub fn group_configs(&self) -> &BTreeMap<GroupId, BTreeMap<String, String>> {
         self.group_configs.all()
@@ -335,7 +341,6 @@ impl Controller {
             head,
             nodes,
             topics,
-            features,
             settings,
             coordinators,
             access,
@@ -398,6 +403,10 @@ impl Controller {
             Command::GrowTopic { topic, from, placement, now, until } => topics
                 .add_partitions(at, (*topic, *from), placement, nodes, &mut head.next_shard, changes)
                 .inspect(|_| topics.record_growth(*topic, (*from, *until), *now, changes)),
+            Command::SetAwaitingReplicas { topic, is_awaiting } => {
+                topics.set_awaiting_replicas(*topic, *is_awaiting, changes);
+                Ok(Outcome::TopicUpdated { topic: *topic })
+            }
             Command::DeleteTopic { topic } => topics.delete(at, *topic, changes).inspect(|outcome| {
                 if let Outcome::TopicDeleted { shards, .. } = outcome {
                     settings.remove(&topic_restore_setting(*topic), changes);
@@ -420,7 +429,8 @@ impl Controller {
                 Ok(Outcome::MembershipRecorded)
             }
             Command::AllocateProducerIds { count } => allocate(&mut head.next_producer, *count),
-            Command::SetFeature { name, level } => features.set(name, *level, changes),
+            Command::SetFeature { name, level } => self.set_feature(name, *level, changes),
+            Command::MigrateTopics {} => Ok(self.migrate_topics(changes)),
             Command::SetRetirement(new) => Ok(retirement::set(retirement, *new, changes)),
             Command::SetSetting { name, value } => settings.set(name, value.as_deref(), changes),
             Command::CreateToken { id, principal, hash, expires_at, replaces, now } => {
@@ -533,6 +543,7 @@ impl Controller {
         self.access.password_generation_rows(out);
         self.topics.growth_rows(out);
         out.extend(self.retirement.map(|retirement| row::row(RowKind::Retirement, &[], &retirement)));
+        self.topics.awaiting_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -542,7 +553,9 @@ impl Controller {
                 row.id_none().and_then(|()| row.value().map(|retirement| self.retirement = Some(retirement)))
             }
             RowKind::Node => self.nodes.load(row),
-            RowKind::Topic | RowKind::PlacedPartition | RowKind::TopicGrowth => self.topics.load(row),
+            RowKind::Topic | RowKind::PlacedPartition | RowKind::TopicGrowth | RowKind::AwaitingReplicas => {
+                self.topics.load(row)
+            }
             RowKind::PlacedCoordinator => self.coordinators.load(row),
             RowKind::ReplicaSet => self.replica_sets.load(row),
             RowKind::StoreHistory => self.stores.load(row),

@@ -75,6 +75,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(51..=55 | 117..=118)) => FeatureLevel::V0_2,
         ([1, ..], Some(56..=60 | 82 | 119..=121)) => FeatureLevel::V0_3,
         ([1, ..], Some(3 | 61..=62 | 122..=125)) => FeatureLevel::V0_4,
+        ([1, ..], Some(63)) => FeatureLevel::V0_5,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

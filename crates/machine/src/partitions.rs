@@ -470,7 +470,9 @@ impl Partition {
     fn trim_keeping_jobs(&mut self, wanted: Offset, now: TimestampMs) -> Ruled {
         let Head { log_start, next_offset, .. } = self.head;
         let mut changes = WriteSet::default();
-        let log_start = self.queues.pass_below(log_start, wanted.min(next_offset), &mut changes);
+        let is_counted = self.level >= flotilla_types::FeatureLevel::V0_5;
+        let log_start =
+            self.queues.pass_below((log_start, wanted.min(next_offset)), is_counted, &mut changes);
         self.move_log_start(log_start, now, !self.message_ids.is_empty(), changes)
     }
 

@@ -154,6 +154,12 @@ impl Queues {
                     queue.cancel(step, if is_current { ranges } else { &[] }, touched)
                 })
             }
+            Command::Drop { group, created, ranges, .. } => {
+                self.update(step, group, |queue, step, touched| {
+                    let is_current = queue.head.created == *created;
+                    queue.drop_expired(step, if is_current { ranges } else { &[] }, touched)
+                })
+            }
             Command::CreateAt { group, settings, policy, paused_until, start, .. } => {
                 self.create_at(step, group, (policy, settings), *paused_until, *start)
             }
@@ -371,10 +377,16 @@ impl Queues {
         self.update_all(changes, |queue, touched| queue.delete_below(end, cause, touched));
     }
 
-    /// Precedes a move of the log start towards `wanted` that loses no job. Returns the new log start.
-    pub(crate) fn pass_below(&mut self, log_start: Offset, wanted: Offset, changes: &mut WriteSet) -> Offset {
+    /// Precedes a move of the log start towards `wanted` that loses no job of a group that holds retention. With `is_counted`,
+    /// those of the others count as dropped. Returns the new log start.
+    pub(crate) fn pass_below(
+        &mut self,
+        (log_start, wanted): (Offset, Offset),
+        is_counted: bool,
+        changes: &mut WriteSet,
+    ) -> Offset {
         let end = self.0.values().filter_map(Queue::logged_from).fold(wanted, Offset::min).max(log_start);
-        self.update_all(changes, |queue, touched| queue.pass_below((log_start, end), touched));
+        self.update_all(changes, |queue, touched| queue.pass_below((log_start, end), is_counted, touched));
         end
     }
 

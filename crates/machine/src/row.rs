@@ -54,6 +54,7 @@
 //! | 60 password generation | mechanism, principal | a number that identifies the password across changes | by `PutPassword`, until the password is deleted |
 //! | 61 topic growth | topic id | earlier partition counts, each with the time until which it matters | by `GrowTopic`, until the topic is deleted |
 //! | 62 retirement | | remaining grace period, last restore point, successor | by `SetRetirement`, while the cluster is retired |
+//! | 63 awaiting replicas | topic id | nothing | by `SetAwaitingReplicas`, until it has them or is deleted |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -152,6 +153,7 @@ pub enum RowKind {
     PasswordGeneration = 60,
     TopicGrowth = 61,
     Retirement = 62,
+    AwaitingReplicas = 63,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -193,7 +195,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 88] = [
+    const ALL: [Self; 89] = [
         Self::Position,
         Self::Mark,
         Self::Level,
@@ -244,6 +246,7 @@ impl RowKind {
         Self::PasswordGeneration,
         Self::TopicGrowth,
         Self::Retirement,
+        Self::AwaitingReplicas,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,

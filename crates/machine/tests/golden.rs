@@ -727,6 +727,40 @@ fn commands_and_rows_of_level_17_keep_their_bytes_and_their_level() {
     assert!(cluster.shard.rows().iter().all(|(key, _)| key[0] != 61));
 }
 
+#[test]
+fn commands_and_rows_of_level_18_keep_their_bytes_and_their_level() {
+    use flotilla_machine::level::{of_changes, of_command};
+    let (mut cluster, topic, mut text) = (shards().remove(1), TopicId(4097), String::new());
+    let raise = controller::Command::SetFeature { name: controller::CLUSTER_FEATURE.to_owned(), level: 18 };
+    assert_eq!(of_changes(&cluster.apply(&Command::Controller(raise)).unwrap().changes), FeatureLevel::BASE);
+    let (group, ranges) = (GroupId::new("workers").unwrap(), vec![(Offset(1), Offset(3))]);
+    for command in [
+        Command::Controller(controller::Command::MigrateTopics {}),
+        Command::Controller(controller::Command::SetAwaitingReplicas { topic, is_awaiting: true }),
+        Command::Queue(flotilla_machine::queue::Command::Drop {
+            group,
+            created: LogIndex(2),
+            ranges,
+            now: 5,
+        }),
+    ] {
+        let bytes = command.encode();
+        if matches!(command, Command::Controller(_)) {
+            cluster.apply(&command).unwrap();
+        }
+        assert_eq!((Command::decode(&bytes), of_command(&bytes)), (Ok(command), FeatureLevel::V0_5));
+        writeln!(text, "command {} {}", bytes[1], hex(&bytes)).unwrap();
+    }
+    for (key, value) in cluster.shard.rows().iter().filter(|(key, _)| [34, 63].contains(&key[0])) {
+        writeln!(text, "row {} {} {}", key[0], hex(key), hex(value)).unwrap();
+    }
+    golden("level-18.golden", &text);
+    cluster.apply(&Command::Controller(controller::Command::DeleteTopic { topic })).unwrap();
+    assert!(
+        cluster.shard.rows().iter().all(|(key, _)| key[0] != 63 || key[1..] != topic.get().to_be_bytes())
+    );
+}
+
 /// Compares with a file of `testdata`, or writes it.
 pub fn golden(name: &str, actual: &str) {
     // Cargo runs tests in their package.

@@ -86,6 +86,16 @@ pub trait Visit<'a> {
         let _ = index;
     }
 
+    /// A record has a key.
+    fn key(&mut self, index: u32, key: &[u8]) {
+        let _ = (index, key);
+    }
+
+    /// A record has a duration in place of the time in the field with this number.
+    fn queue_duration(&mut self, index: u32, field: u64, ms: i64) {
+        let _ = (index, field, ms);
+    }
+
     /// A record of a Kafka batch has more headers than a native one may have.
     fn many_headers(&mut self, index: u32) {
         let _ = index;
@@ -157,12 +167,12 @@ fn check_record<'a>(
             return Err(WalkError::RecordTooLarge { index, bytes, limit });
         }
     }
-    let (mut headers, mut timestamp_delta, mut has_key, mut message_id) = (0usize, 0, false, None);
+    let (mut headers, mut timestamp_delta, mut key, mut message_id) = (0usize, 0, None, None);
     while let Some(field) = cursor.record_field()? {
         match field {
             Field::OffsetDelta => return Err(WalkError::OffsetDelta { index }),
             Field::TimestampDelta(delta) => timestamp_delta = delta,
-            Field::Key(_) => has_key = true,
+            Field::Key(bytes) => key = Some(bytes),
             Field::Header(key, value) => {
                 headers += 1;
                 if key == TRACEPARENT {
@@ -173,6 +183,7 @@ fn check_record<'a>(
             Field::MessageId(id) => message_id = Some(id),
             Field::DeliverAt(time) => visit.queue_time(index, "deliver_at_ms", time),
             Field::ExpireAt(time) => visit.queue_time(index, "expire_at_ms", time),
+            Field::Duration(field, ms) => visit.queue_duration(index, field, ms),
             Field::Other => {}
         }
         if headers > limits::RECORD_MAX_HEADERS {
@@ -182,8 +193,9 @@ fn check_record<'a>(
     if let Some(id) = message_id {
         visit.message_id(index, id);
     }
-    if !has_key {
-        visit.missing_key(index);
+    match key {
+        Some(key) => visit.key(index, key),
+        None => visit.missing_key(index),
     }
     visit.timestamp_delta(timestamp_delta);
     Ok(())

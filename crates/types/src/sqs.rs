@@ -12,6 +12,13 @@ pub const WAIT_SECONDS: RangeInclusive<u32> = 0..=20;
 /// The largest message, and the largest batch.
 pub const MESSAGE_MAX_BYTES: u32 = 1 << 20;
 
+/// The `max_batch_bytes` of the topics that SQS creates. The largest message fits with the headers that do not count toward it.
+pub const BATCH_MAX_BYTES: u32 = MESSAGE_MAX_BYTES + (64 << 10);
+/// The empty header of every message that was sent through SQS. Only these expire with the queue's retention period.
+pub const MESSAGE_HEADER: &str = "sqs.message";
+/// The `max_retention_delay` of the topics that SQS creates. It enables the expiry of their messages.
+pub const RETENTION_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
+
 const BOOLEANS: [&str; 2] = ["false", "true"];
 const SCOPES: [&str; 2] = ["queue", "messageGroup"];
 const THROUGHPUT_LIMITS: [&str; 2] = ["perQueue", "perMessageGroupId"];

@@ -3,6 +3,7 @@
 mod base;
 mod cleanup;
 mod inline_name;
+mod key_hash;
 mod setting;
 mod subject_patterns;
 pub mod warnings;
@@ -10,6 +11,7 @@ pub mod warnings;
 pub use base::{Resolved, TopicConfig};
 pub use cleanup::Cleanup;
 pub use inline_name::InlineName;
+pub use key_hash::KeyHash;
 pub use setting::{Entry, Kind, Retention, Setting, Value, required_level};
 pub use subject_patterns::{SubjectPattern, SubjectPatterns};
 
@@ -81,12 +83,12 @@ macro_rules! topic_settings {
                 help: "Maximum batch size after compression",
                 summary: "maximum batch size",
             }
-            /// How long each partition deduplicates by message id. Deduplication is off by default.
+            /// How long each partition deduplicates by message id. The default is 5 minutes, and zero disables it.
             dedup_window {
                 value: Duration(Duration),
                 /// How long message ids are deduplicated; `None` if deduplication is off.
-                resolved: Option<Duration> = |window| window,
-                default: None,
+                resolved: Option<Duration> = |window| window.filter(|window| !window.is_zero()),
+                default: Some(Value::Duration(DEFAULT_DEDUP_WINDOW)),
                 min: Value::Duration(Duration::from_secs(1)),
                 max: Some(Value::Duration(Duration::from_secs(7 * 24 * 3600))),
                 parse_checks_bounds: false,
@@ -94,7 +96,7 @@ macro_rules! topic_settings {
                 expected: "expected 1s to 7 days, or 0 for none",
                 level: FeatureLevel::BASE,
                 help: "Time window in which records are deduplicated by message id, such as 10m",
-                summary: "deduplication window for message ids; empty if disabled",
+                summary: "deduplication window for message ids; 0ms if disabled",
             }
             /// Fraction of records without a trace context that are sampled, 0 to 1.
             trace_sample_ratio {
@@ -308,6 +310,21 @@ macro_rules! topic_settings {
                 help: "Whether the archive stores the topic's records; an excluded topic is restored empty",
                 summary: "whether the cluster's archive, if it has one, stores the topic's records",
             }
+            /// The hash that maps keys to partitions. The default is murmur2.
+            partitioner {
+                value: KeyHash(KeyHash),
+                /// The hash that maps keys to partitions.
+                resolved: KeyHash = Option::unwrap_or_default,
+                default: Some(Value::KeyHash(KeyHash::Murmur2)),
+                min: Value::KeyHash(KeyHash::Murmur2),
+                max: None,
+                parse_checks_bounds: false,
+                must_fit_message: false,
+                expected: "expected murmur2, crc32 or any",
+                level: FeatureLevel::V0_5,
+                help: "Hash that producers must use for keys while a queue has per-key order or unique jobs",
+                summary: "hash that maps keys to partitions: murmur2, crc32 or any",
+            }
         }
     };
 }
@@ -386,6 +403,9 @@ topic_settings!(declare);
 
 /// The default retention, the same as Kafka's.
 pub const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// The default time for which message IDs are compared, the same as in SQS.
+pub const DEFAULT_DEDUP_WINDOW: Duration = Duration::from_secs(300);
 
 /// The upper bound of durations that have no other.
 const TIME_MAX: Duration = Duration::from_secs(36_500 * 24 * 3600);

@@ -12,7 +12,7 @@ use crate::routes::EARLIER_COUNT_MS;
 use flotilla_machine::Outcome as Applied;
 use flotilla_machine::controller::{Command, Outcome};
 use flotilla_types::error::Describe;
-use flotilla_types::topic::TopicSettings;
+use flotilla_types::topic::{DEFAULT_DEDUP_WINDOW, TopicSettings};
 use flotilla_types::{
     Failure, FeatureLevel, LogIndex, NodeId, Offset, ProducerId, Reason, ShardId, TopicId, TopicName,
 };
@@ -164,6 +164,7 @@ impl Admin {
     ) -> Result<TopicResponse, Error> {
         let CreateTopicRequest { topic: mut wanted, validate_only, request } = create;
         compaction::adopt_kafka_labels(&mut wanted.config, &mut wanted.labels);
+        self.adapt_window(&mut wanted.config);
         let controller = self.confirmed_controller().await?;
         if self.disk.state() == DiskState::Full {
             return Err(Error::DiskFull(self.info.id.get()));
@@ -207,6 +208,10 @@ impl Admin {
             }
             (None, None) => place(&nodes, &[], partition_count, replication)?,
         };
+        let is_awaiting = wanted.replication_factor == 0
+            && assignment.is_none()
+            && replication < self.config.default_replication
+            && self.has_level(FeatureLevel::V0_5);
         let now = self.clock.wall();
         let mut topic = Topic { partition_count, replication_factor: replication, created_at: now, ..wanted };
         if !validate_only {
@@ -226,6 +231,9 @@ impl Admin {
                     topic.partition_count = shards.len() as u32;
                 }
                 _ => return Err(Error::unexpected("creating a topic")),
+            }
+            if is_awaiting {
+                self.command(Command::SetAwaitingReplicas { topic: topic.id, is_awaiting }).await?;
             }
         }
         Ok(TopicResponse { topic, version: self.version() })
@@ -267,6 +275,7 @@ impl Admin {
             }
             config.archive = Some(false);
         }
+        self.adapt_window(&mut config);
         config.check()?;
         // Kafka accepts a retention that does not apply. Other senders of this constraint have checked it.
         if !matches!(constraint, Some(Constraint::Labels(_))) {
@@ -310,6 +319,11 @@ impl Admin {
                 self.command(Command::UpdateTopic { topic: current.id, config, labels }).await?;
             }
             dead_letters::inherit_exclusions(self).await?;
+            if factor.is_some()
+                && read_state(&controller, |state| state.awaiting_replicas().contains(&current.id))?
+            {
+                self.command(Command::SetAwaitingReplicas { topic: current.id, is_awaiting: false }).await?;
+            }
             self.membership.start_moves(moves).await?;
             if after > before {
                 let (topic, from, now) = (current.id, before, self.clock.wall());
@@ -332,6 +346,11 @@ impl Admin {
             partitions: Vec::new(),
         };
         Ok(TopicResponse { topic, version: self.version() })
+    }
+
+    /// Below feature level 18, deduplication is disabled by storing no window.
+    fn adapt_window(&self, config: &mut TopicSettings) {
+        config.dedup_window.take_if(|window| window.is_zero() && !self.has_level(FeatureLevel::V0_5));
     }
 
     async fn delete_here(&self, name: &TopicName, id: Option<TopicId>) -> Result<Version, Error> {
@@ -406,8 +425,8 @@ pub(crate) fn check_id(name: &TopicName, found: TopicId, asked: Option<TopicId>)
     }
 }
 
-/// Partitions are only ever added, and not while message ids are remembered per partition: records of one
-/// id would then go to another partition and be taken for new.
+/// Partitions are only ever added, and not while message IDs have a window above the default. A resend would go to another
+/// partition for that long, and be stored again.
 fn check_count(config: &TopicSettings, before: u32, after: u32) -> Result<(), Error> {
     if after < before {
         return Err(Error::invalid(
@@ -417,8 +436,8 @@ fn check_count(config: &TopicSettings, before: u32, after: u32) -> Result<(), Er
         ));
     }
     validate::partition_count(after)?;
-    if after > before && config.dedup_window.is_some() {
-        let expected = format!("expected {before} while config.dedup_window is set");
+    if after > before && config.dedup_window > Some(DEFAULT_DEDUP_WINDOW) {
+        let expected = format!("expected {before} while config.dedup_window is above 5m");
         return Err(Error::invalid("partition_count", after, expected));
     }
     Ok(())

@@ -39,6 +39,7 @@ pub(super) mod config {
                     | Value::SchemaCheck(_)
                     | Value::Cleanup(_)
                     | Value::SchemaFraming(_)
+                    | Value::KeyHash(_)
                     | Value::Message(_)
                     | Value::Subjects(_)),
                 ) => Json::from(text.to_string()),
@@ -70,6 +71,7 @@ pub(super) mod config {
             | Kind::SchemaCheck
             | Kind::Cleanup
             | Kind::SchemaFraming
+            | Kind::KeyHash
             | Kind::Message
             | Kind::Subjects => {
                 return setting.parse(&String::deserialize(json)?).map_err(serde::de::Error::custom);
@@ -89,6 +91,7 @@ pub(super) mod config {
             | Kind::SchemaCheck
             | Kind::Cleanup
             | Kind::SchemaFraming
+            | Kind::KeyHash
             | Kind::Message
             | Kind::Subjects => setting.name.to_owned(),
         }

@@ -65,9 +65,12 @@ impl TopicState {
         })
     }
 
-    /// The settings that apply.
+    /// The settings that apply, without a default size limit, which deletes no job.
     pub fn resolved(&self) -> ResolvedSettings {
-        KafkaConfigs::new(&self.config, &self.labels, &self.defaults).effective(&self.config).resolved()
+        let mut resolved =
+            KafkaConfigs::new(&self.config, &self.labels, &self.defaults).effective(&self.config).resolved();
+        resolved.retention_bytes = resolved.retention_bytes.and(self.config.retention_bytes);
+        resolved
     }
 
     pub fn basis(&self) -> Basis {

@@ -150,6 +150,8 @@ pub(crate) struct Usage {
 pub(crate) struct OffsetsUsage {
     pub measured_at: Monotonic,
     pub used: usize,
+    /// The part that an eviction can free.
+    pub abandoned: usize,
     /// The size of each group. Empty while less than half of the limit is used.
     pub groups: Vec<(Box<str>, usize)>,
     /// The growth that was admitted since. It includes commits that failed, so it only triggers the next measurement.

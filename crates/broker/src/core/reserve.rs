@@ -7,7 +7,7 @@
 //!
 //! Names identify an application because a table usually fills with generated names, and many clusters have only one
 //! principal. If several principals may use a name, the one with the fewest entries counts. Fixed shares would waste the
-//! capacity of a cluster with one application, and evicting offsets would cause reprocessing.
+//! capacity of a cluster with one application, and evicting offsets that are in use would cause reprocessing.
 
 use super::Core;
 use flotilla_machine::controller::{self, Access, Controller};

@@ -1,13 +1,14 @@
 //! Moves a partition's log start, and accounts for the queue records that this deletes before they are settled.
 
 use super::Core;
+use crate::routes::TopicRoute;
 use crate::telemetry::metrics::{CauseLabel, DROP_CAUSES};
 use bytes::Bytes;
 use flotilla_machine::Command;
 use flotilla_machine::queue::{Queue, Record};
 use flotilla_raft::{Proposal, Shard};
 use flotilla_types::topic::ResolvedSettings;
-use flotilla_types::{FeatureLevel, GroupId, Offset, ShardId, TimestampMs};
+use flotilla_types::{FeatureLevel, GroupId, Offset, ShardId, TimestampMs, sqs};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ pub(crate) enum DropCause {
     /// The partition exceeds `retention_bytes`.
     #[default]
     Size,
-    /// The records have exceeded their retention time by `max_retention_delay`.
+    /// The records have exceeded their retention time, and the topic or the group does not let it wait any longer.
     Delay,
     /// An operator requested it.
     Trim,
@@ -41,6 +42,16 @@ impl DropCause {
 /// Whether retention by time may pass parked jobs. The other two limits delete them by their position in the log.
 pub(crate) fn passes_jobs(settings: &ResolvedSettings) -> bool {
     settings.retention_bytes.is_none() && settings.max_retention_delay.is_none()
+}
+
+/// The limits of a partition.
+pub(crate) struct PartitionLimits {
+    /// Those that apply to all its records.
+    pub settings: ResolvedSettings,
+    /// Whether `retention_bytes` is a cluster-wide default, which waits for queue groups.
+    pub has_default_size: bool,
+    /// The queue whose SQS messages expire after the retention time.
+    pub sqs_queue: Option<GroupId>,
 }
 
 /// Stores the dead letters that a trim would otherwise lose. Implemented by the queues, which the core cannot import.
@@ -122,6 +133,23 @@ pub(crate) struct PlannedTrim {
 }
 
 impl Core {
+    /// In a queue that SQS has created, `max_retention_delay` applies only to the SQS messages of that queue.
+    pub(crate) fn partition_limits(&self, topic: &TopicRoute, shard: &Shard) -> PartitionLimits {
+        let (mut settings, mut sqs_queue) = (topic.resolved, None);
+        if settings.max_retention_delay == Some(sqs::RETENTION_DELAY) && self.has_level(FeatureLevel::V0_5) {
+            let owners = of_queues(shard, |queue| queue.settings().owns_dead_letters.filter(|owns| *owns));
+            sqs_queue = owners
+                .into_iter()
+                .map(|(group, _)| group)
+                .find(|group| group.as_str() == topic.name.as_str());
+            // The queue may have been deleted while another group has kept its topic.
+            if sqs_queue.is_some() || settings.max_batch_bytes == sqs::BATCH_MAX_BYTES as usize {
+                settings.max_retention_delay = None;
+            }
+        }
+        PartitionLimits { settings, has_default_size: topic.config.retention_bytes.is_none(), sqs_queue }
+    }
+
     pub(crate) fn suspend_trims(&self, shard: ShardId) -> TrimsSuspended<'_> {
         self.trims.suspended.lock().push(shard);
         TrimsSuspended { trims: &self.trims, shard }
@@ -178,10 +206,7 @@ impl Core {
 
     fn plan_trim(&self, shard: &Shard, log_start: Offset, now: TimestampMs) -> PlannedTrim {
         let unsettled = of_queues(shard, |queue| {
-            queue
-                .retained_from()
-                .is_some_and(|from| from < log_start)
-                .then(|| (queue.open(log_start), queue.dropped()))
+            (queue.start() < log_start).then(|| (queue.open(log_start), queue.dropped()))
         });
         let has_ids =
             shard.read(|state| state.partition().is_some_and(|state| !state.message_ids().is_empty()));

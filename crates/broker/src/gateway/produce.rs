@@ -222,6 +222,7 @@ impl Gateway {
             None => Carried::read(request.traceparent.as_bytes()),
         };
         let request = produce::Request {
+            has_jobs: false,
             topic: request.topic,
             partition: request.partition,
             topic_id: request.topic_id,

@@ -1,16 +1,18 @@
 //! What a coordinator's leader does now and then: it forgets offsets that are not used any more, and measures
 //! lag. Both look at memory only where there is nothing to do.
 
+use super::abandoned::is_abandoned;
 use super::describe::{Stand, Timed, Total, by_id, stands};
 use super::lead::look;
 use super::{GroupCoordinator, Position};
 use crate::core::clock::retention_from_log_time;
 use crate::telemetry::metrics::{GroupLabel, GroupPartitionLabels, Metrics, StateLabel};
-use flotilla_machine::groups::{Answer, Command};
+use flotilla_machine::groups::{Answer, Command, Group};
 use flotilla_raft::Shard;
-use flotilla_types::GroupId;
+use flotilla_types::{GroupId, TimestampMs, TopicId};
+use futures::stream::{self, StreamExt};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +20,8 @@ use std::time::Duration;
 const EVERY: Duration = Duration::from_secs(15);
 /// Rounds between two looks for offsets to forget.
 const EXPIRY_ROUNDS: u64 = 40;
+/// The concurrent deletions of offsets.
+const DELETIONS_MAX: usize = 64;
 /// Groups that are shown by name, partitions of these, and partitions that are measured at once.
 const LAGS_SHOWN: usize = 100;
 const PARTITIONS_SHOWN: usize = 1000;
@@ -29,31 +33,66 @@ impl GroupCoordinator {
             tokio::time::sleep(EVERY).await;
             self.warn_of_long_rebalances();
             self.measure_groups().await;
+            for (shard, now) in self.deletable_coordinators() {
+                self.evict_abandoned(&shard, now).await;
+            }
             if round.is_multiple_of(EXPIRY_ROUNDS) {
                 self.expire_offsets().await;
             }
         }
     }
 
-    /// Groups that were empty for longer than offsets are kept go, and offsets of topics that no member of their group
-    /// has subscribed to for as long.
-    pub(crate) async fn expire_offsets(&self) {
-        if self
-            .read_controller(|controller| controller.settings().contains_key(crate::routes::RESTORED_BELOW))
-            == Ok(true)
-            || self.routes().retirement.is_some()
-        {
-            return;
+    /// The coordinators that this node leads, with the verified time. There are none while nothing may be deleted.
+    fn deletable_coordinators(&self) -> Vec<(Arc<Shard>, TimestampMs)> {
+        let is_restoring =
+            self.read_controller(|state| state.settings().contains_key(crate::routes::RESTORED_BELOW));
+        if is_restoring == Ok(true) || self.routes().retirement.is_some() {
+            return Vec::new();
         }
+        let led = self.local.memory.led().into_iter();
+        led.filter_map(|id| self.led_coordinator(id).zip(self.cluster_clock.deletion_time())).collect()
+    }
+
+    async fn delete_offsets_of_deleted_topics(&self, shard: &Shard, now: TimestampMs) {
+        let routes = self.routes();
+        let found = look(shard, |groups| {
+            let mut deleted = groups.offset_topics();
+            // This node may not know a newer topic yet.
+            deleted
+                .retain(|topic| topic.get() <= routes.version.get() && routes.topics.by_id(*topic).is_none());
+            let of_group = |(id, group): (&GroupId, &Group)| {
+                let topics =
+                    group.offsets().keys().map(|(topic, _)| *topic).filter(|topic| deleted.contains(topic));
+                topics.map(|topic| (id.clone(), topic)).collect::<BTreeSet<_>>()
+            };
+            groups.iter().filter(|_| !deleted.is_empty()).flat_map(of_group).collect::<Vec<_>>()
+        });
+        let delete = |(group, topic): (GroupId, TopicId)| async move {
+            let command =
+                Command::DeleteOffsets { group: group.clone(), topic, partitions: BTreeSet::new(), now };
+            // The next round repeats it after a failure.
+            self.decide(&group, shard, command).await.ok();
+        };
+        stream::iter(found.unwrap_or_default()).for_each_concurrent(DELETIONS_MAX, delete).await;
+    }
+
+    /// Deletes the offsets of deleted topics. With `offsets_expiry`, also deletes the groups that were empty for that long, and
+    /// the offsets of topics to which no member of their group has subscribed for that long.
+    pub(crate) async fn expire_offsets(&self) {
         let retention_ms = self.config.groups.offsets_expiry.as_millis() as u64;
-        for id in self.local.memory.led() {
-            let Some(shard) = self.led_coordinator(id) else { continue };
-            let Some(now) = self.cluster_clock.deletion_time() else { return };
+        for (shard, now) in self.deletable_coordinators() {
+            // Groups come and go with patterns of their own, also where no topic changes.
+            look(&shard, |groups| {
+                self.local.keep_patterns(|pattern| groups.patterns().contains_key(pattern))
+            })
+            .ok();
+            self.delete_offsets_of_deleted_topics(&shard, now).await;
+            if retention_ms == 0 {
+                continue;
+            }
             let is_due = |since: i64| since < now.saturating_sub_unsigned(retention_ms);
             let due = look(&shard, |groups| {
                 let empty = groups.iter().any(|(_, group)| group.empty_since().is_some_and(is_due));
-                // Groups come and go with patterns of their own, also where no topic changes.
-                self.local.keep_patterns(|pattern| groups.patterns().contains_key(pattern));
                 (empty, groups.has_topics_to_expire(now, retention_ms))
             });
             let (empty, unsubscribed) = due.unwrap_or_default();
@@ -72,7 +111,7 @@ impl GroupCoordinator {
     }
 
     /// Proposes a command that forgets a part of what is due, until all of it is forgotten.
-    async fn expire_all(&self, shard: &Shard, command: Command) {
+    pub(super) async fn expire_all(&self, shard: &Shard, command: Command) {
         let label = GroupId::new("expired").expect("it follows the rule of names");
         let id = shard.id();
         loop {
@@ -98,11 +137,11 @@ impl GroupCoordinator {
         }
     }
 
-    /// Counts groups and members, and measures the lag of every group.
+    /// Counts groups and members, and measures the lag of every group that is not abandoned.
     pub(super) async fn measure_groups(&self) {
         let routes = self.routes();
         let ids = by_id(&routes);
-        let mut members = 0;
+        let (mut members, mut abandoned, now) = (0, 0, self.clock.wall());
         let mut states = BTreeMap::from([("empty", 0), ("reconciling", 0), ("stable", 0)]);
         let mut worst: Vec<Measured> = Vec::new();
         for id in self.local.memory.led() {
@@ -114,6 +153,10 @@ impl GroupCoordinator {
                     for (name, group) in rules.iter().skip_while(|(name, _)| Some(*name) <= after.as_ref()) {
                         members += group.member_count() as i64;
                         *states.entry(group.state().name()).or_default() += 1;
+                        if is_abandoned(group, now) {
+                            abandoned += 1;
+                            continue;
+                        }
                         // Also without any offset: a group that has committed nothing lags by the whole log.
                         let stands = stands(rules, group, (&routes, &ids));
                         partitions += stands.len() + 1;
@@ -145,7 +188,7 @@ impl GroupCoordinator {
         self.fill_times(&all_stands(&worst), &mut positions).await;
         distribute(&mut worst, positions);
         let shown = chosen(worst);
-        self.metrics.set_omitted("flotilla_group_lag_records", groups as usize - shown.len());
+        self.metrics.set_omitted("flotilla_group_lag_records", groups as usize - abandoned - shown.len());
         show(&shown, &self.metrics);
     }
 }

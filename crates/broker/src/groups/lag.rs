@@ -114,13 +114,15 @@ impl GroupCoordinator {
     ) -> BTreeMap<ShardId, Vec<GroupOffsets>> {
         let routes = self.routes();
         let (ids, now) = (by_id(&routes), self.clock.wall());
-        let mut coordinators = BTreeMap::new();
+        let (mut coordinators, reserved) = (BTreeMap::new(), limit - limit / 4);
         for route in routes.coordinators.iter().filter(|route| shards.contains(&route.shard)) {
             let Some(shard) = self.led(route.shard) else { continue };
             let groups = look(&shard, |rules| {
                 let groups = rules.iter().map(|(name, group)| {
                     let partitions = stands(rules, group, (&routes, &ids));
-                    let offsets = (partitions.len() <= limit).then(|| {
+                    // Abandoned groups must not displace the others.
+                    let reserved = if super::abandoned::is_abandoned(group, now) { reserved } else { 0 };
+                    let offsets = (partitions.len() + reserved <= limit).then(|| {
                         limit -= partitions.len();
                         partitions.iter().map(|stand| (stand.shard, stand.committed.unwrap_or(0))).collect()
                     });

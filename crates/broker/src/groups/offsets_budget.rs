@@ -1,15 +1,16 @@
 //! Limits the size of a coordinator's committed offsets, and keeps the reserves of its offsets, groups and members. Existing
 //! offsets can always advance.
 
+use super::abandoned::is_abandoned;
 use super::lead::look;
 use super::{Error, GroupCoordinator};
 use crate::core::notices::OffsetsUsage;
 use crate::core::reserve::Table;
 use crate::forward::RequestError;
 use flotilla_machine::groups::classic::{JoinAs, Request};
-use flotilla_machine::groups::{Command, Groups, OffsetCommit, Refusal};
+use flotilla_machine::groups::{Command, Group, Groups, OffsetCommit, Refusal};
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, Monotonic, ShardId};
+use flotilla_types::{Clock, GroupId, ShardId, TimestampMs};
 use std::time::Duration;
 
 /// Offsets are measured periodically, and whenever they may have grown by this fraction of their limit.
@@ -21,22 +22,24 @@ const OFFSET_BYTES: usize = 48;
 /// Metadata may always grow to this length, because clients store numbers in it.
 const SHORT_METADATA_BYTES: usize = 64;
 
-pub(crate) fn measure_offsets(groups: &Groups, max: usize, now: Monotonic) -> OffsetsUsage {
-    let sizes = groups.iter().map(|(id, group)| {
-        (
-            id.as_str(),
-            group
-                .offsets()
-                .values()
-                .map(|offset| OFFSET_BYTES + id.as_str().len() + offset.metadata.len())
-                .sum(),
-        )
-    });
-    let sizes: Vec<(&str, usize)> = sizes.collect();
+/// The size of a group's offsets. That of an abandoned group is estimated from its first one.
+pub(super) fn offsets_size(id: &GroupId, group: &Group, now: TimestampMs) -> usize {
+    let mut sizes =
+        group.offsets().values().map(|offset| OFFSET_BYTES + id.as_str().len() + offset.metadata.len());
+    if is_abandoned(group, now) { sizes.next().unwrap_or(0) * group.offsets().len() } else { sizes.sum() }
+}
+
+pub(crate) fn measure_offsets(groups: &Groups, max: usize, clock: &dyn Clock) -> OffsetsUsage {
+    let (now, mut sizes, mut abandoned) = (clock.wall(), Vec::new(), 0);
+    for (id, group) in groups.iter() {
+        let size = offsets_size(id, group, now);
+        abandoned += if is_abandoned(group, now) { size } else { 0 };
+        sizes.push((id.as_str(), size));
+    }
     let used: usize = sizes.iter().map(|(_, size)| size).sum();
     let groups =
         sizes.into_iter().filter(|_| used >= max / 2).map(|(name, size)| (name.into(), size)).collect();
-    OffsetsUsage { measured_at: now, used, groups, admitted: 0 }
+    OffsetsUsage { measured_at: clock.monotonic(), used, abandoned, groups, admitted: 0 }
 }
 
 pub(crate) fn offsets_table(usage: &OffsetsUsage, max: usize) -> Table<'_> {
@@ -85,12 +88,12 @@ impl GroupCoordinator {
     ) -> Result<(), Error> {
         let (max, now) = (self.config.groups.offsets_bytes.get(), self.clock.monotonic());
         let mut measured = self.notices.offsets.lock();
-        let usage = measured.entry(shard).or_insert_with(|| measure_offsets(groups, max, now));
+        let usage = measured.entry(shard).or_insert_with(|| measure_offsets(groups, max, &*self.clock));
         let may_refuse = usage.used >= max - max / 100 * self.config.reserve_percent as usize;
         if usage.admitted > max / MEASUREMENT_DIVISOR
             || (may_refuse && now.since(usage.measured_at) > REFUSAL_AGE_MAX)
         {
-            *usage = measure_offsets(groups, max, now);
+            *usage = measure_offsets(groups, max, &*self.clock);
         }
         if usage.used >= self.reserve().capacity(max) {
             let what =

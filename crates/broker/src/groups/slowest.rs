@@ -53,7 +53,7 @@ impl GroupCoordinator {
             Error::remote(Failure::new(Reason::NotCoordinator, message))
         })?;
         let routes = self.routes();
-        look(&shard, |groups| slowest(groups, &routes, &request.partitions))
+        look(&shard, |groups| slowest(groups, &routes, &request.partitions, self.clock.wall()))
     }
 }
 
@@ -61,10 +61,11 @@ fn slowest(
     groups: &Groups,
     routes: &Routes,
     partitions: &BTreeSet<TopicPartition>,
+    now: flotilla_types::TimestampMs,
 ) -> Vec<(TopicPartition, Slowest)> {
     let topics: BTreeSet<_> = partitions.iter().map(|(topic, _)| *topic).collect();
     let mut lowest = BTreeMap::new();
-    for (id, group) in groups.iter() {
+    for (id, group) in groups.iter().filter(|(_, group)| !super::abandoned::is_abandoned(group, now)) {
         let names = group.classic().map(view::topics).unwrap_or_default();
         let classic_topics: BTreeSet<_> =
             names.iter().filter_map(|name| Some(routes.topics.get(name)?.id)).collect();

@@ -76,7 +76,9 @@ fn reason<T: std::fmt::Debug>(answer: Result<T, Error>) -> Reason {
 }
 
 async fn with_topic(partitions: u32) -> Node {
-    let node = Node::start(config()).await;
+    let mut config = config();
+    config.groups.offsets_expiry = Duration::from_secs(7 * 24 * 3600);
+    let node = Node::start(config).await;
     node.topic("orders", partitions, TopicSettings::default()).await;
     node
 }

@@ -4,6 +4,7 @@
 use crate::core::Core;
 use crate::core::notices::Usage;
 use crate::core::reserve::{SUBSCRIPTIONS_MAX, Table};
+use crate::groups::abandoned::is_abandoned;
 use crate::groups::offsets_budget::{measure_offsets, offsets_table};
 use crate::queue::share;
 use crate::telemetry::metrics::LimitLabel;
@@ -45,7 +46,7 @@ limits! {
     PASSWORDS = "passwords", "delete unused passwords";
     NODE_IDS = "node_ids", "replace a node's disk instead of the node, which keeps its id";
     SCHEMA_BYTES = "schema_bytes", "delete unused schema versions permanently";
-    GROUPS = "groups", "delete unused groups, or lower broker.groups.offsets_expiry";
+    GROUPS = "groups", "delete unused groups, or set broker.groups.offsets_expiry";
     GROUP_MEMBERS = "group_members", "raise broker.groups.members_max";
     PATTERN_TOPICS = "pattern_topics", "subscribe with narrower patterns, because further topics are not read";
     MEMBER_BYTES = "member_bytes", "stop unused Kafka consumers, or use group.protocol=consumer";
@@ -93,9 +94,9 @@ impl Core {
                         let usage = measure_offsets(
                             coordinator.groups(),
                             self.config.groups.offsets_bytes.get(),
-                            self.clock.monotonic(),
+                            &*self.clock,
                         );
-                        let measured = self.of_coordinator(coordinator, usage.used, now);
+                        let measured = self.of_coordinator(coordinator, usage.used - usage.abandoned, now);
                         offsets.insert(shard.id(), usage);
                         measured
                     })
@@ -192,7 +193,7 @@ impl Core {
         let highest =
             |count: fn(&groups::Group) -> usize| all.iter().map(|(_, group)| count(group)).max().unwrap_or(0);
         vec![
-            (GROUPS, all.len(), groups::GROUPS_MAX),
+            (GROUPS, all.iter().filter(|(_, group)| !is_abandoned(group, now)).count(), groups::GROUPS_MAX),
             (GROUP_MEMBERS, highest(groups::Group::member_count), config.groups.members_max as usize),
             (
                 PATTERN_TOPICS,

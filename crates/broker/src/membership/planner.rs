@@ -1,6 +1,7 @@
 //! Runs on the controller's leader: bootstraps the cluster, applies changes of its nodes, and balances replicas and leaders.
 
 mod balance;
+mod growth;
 mod nodes;
 mod racks;
 mod replicas;
@@ -124,6 +125,9 @@ async fn plan_once(manager: &MembershipManager, memory: &mut Memory) {
     let settled =
         online_since.iter().filter(|(_, since)| now.since(**since) >= manager.core.config.balance_delay);
     let settled: BTreeSet<NodeId> = settled.map(|(node, _)| *node).collect();
+    if let Err(error) = growth::add_replicas(manager, &settled).await {
+        tracing::warn!(%error, "cannot add the default replicas of topics yet");
+    }
     if let Err(error) = replicas.plan(manager, settled.clone()).await {
         tracing::warn!(%error, "cannot balance the replicas yet");
     }

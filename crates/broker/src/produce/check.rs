@@ -3,17 +3,19 @@
 //! The body is walked once. A compressed one is decompressed into a scratch that cannot outgrow its bound
 //! and is given back afterwards; nothing of it is kept but the hashes of message ids.
 
+use super::keys::KeyPlacement;
 use super::schema::{InvalidRecords, Validator};
 use super::{Error, Request};
 use bytes::Bytes;
 use flotilla_types::position::is_in_seconds;
-use flotilla_types::record::kafka;
+use flotilla_types::record::{field, kafka};
 use flotilla_types::trace::{Carried, LINKS_MAX, TraceContext, correlation_of_batch};
 use flotilla_types::{
     BatchHeader, Compression, Mutant, Offset, StoredBatch, Term, TimestampMs, compression, limits, planted,
     record,
 };
-use flotilla_types::{Failure, Reason};
+use flotilla_types::{Failure, PartitionId, Reason};
+use std::collections::BTreeMap;
 use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 /// Keeps the hashes of bodies apart from those of message ids.
@@ -34,6 +36,10 @@ pub(crate) struct Rules {
     pub codec: Option<kafka::Codec>,
     /// Whether the records of a native batch lose their own timestamps.
     pub clear_timestamps: bool,
+    /// The time at which the durations of records start.
+    pub now: TimestampMs,
+    /// Set if every key must map to the batch's partition.
+    pub placement: Option<KeyPlacement>,
 }
 
 /// What the check found out.
@@ -59,8 +65,12 @@ pub(crate) struct Checked {
     pub invalid: Option<Box<InvalidRecords>>,
     /// The indexes of the records without a key, if the topic requires keys.
     pub keyless: Vec<u32>,
+    /// The first record whose key belongs to another partition, and that partition.
+    pub misplaced: Option<(u32, PartitionId)>,
     /// Whether a record has a delivery time or an expiry time.
     pub has_queue_times: bool,
+    /// The latest delivery time, or 0.
+    pub last_due: TimestampMs,
 }
 
 /// What the walk is to look for, and finds.
@@ -69,7 +79,12 @@ struct Found {
     rules: Rules,
     keyless: Vec<u32>,
     many_headers: Option<u32>,
+    misplaced: Option<(u32, PartitionId)>,
     has_queue_times: bool,
+    /// The latest delivery time that the producer has computed.
+    last_due: TimestampMs,
+    /// The times that result from durations, by record and field.
+    times: BTreeMap<(u32, u64), TimestampMs>,
     in_seconds: Vec<super::RecordError>,
     message_ids: Vec<(u32, u128)>,
     creation: Vec<TraceContext>,
@@ -92,12 +107,26 @@ impl record::Visit<'_> for Found {
         }
     }
 
+    fn key(&mut self, index: u32, key: &[u8]) {
+        if let Some(placement) = self.rules.placement.filter(|_| self.misplaced.is_none()) {
+            self.misplaced = placement.other_partition(key).map(|partition| (index, partition));
+        }
+    }
+
+    fn queue_duration(&mut self, index: u32, field: u64, ms: i64) {
+        self.has_queue_times = true;
+        self.times.insert((index, field), self.rules.now.saturating_add(ms.max(0)));
+    }
+
     fn many_headers(&mut self, index: u32) {
         self.many_headers.get_or_insert(index);
     }
 
     fn queue_time(&mut self, index: u32, field: &'static str, time: i64) {
         self.has_queue_times = true;
+        if field == "deliver_at_ms" {
+            self.last_due = self.last_due.max(time);
+        }
         if is_in_seconds(time) && self.in_seconds.last().is_none_or(|last| last.index != index) {
             let message = format!("{field} {time} is in seconds, expected Unix milliseconds: {time}000");
             self.in_seconds
@@ -169,18 +198,24 @@ pub(crate) fn check(request: &Request, rules: Rules, validator: Option<Validator
         &scratch
     };
     record::walk_within(plain, header.record_count, max_record_bytes, &mut found)?;
+    let has_duration = |index: u32| found.times.range((index, 0)..=(index, u64::MAX)).next().is_some();
+    found.in_seconds.retain(|error| !has_duration(error.index));
     if !found.in_seconds.is_empty() {
         return Err(Error::TimeUnit(found.in_seconds));
     }
     let invalid = validator.map_or(Ok(None), |validator| validator.validate(plain, header.schema_id))?;
-    let Found { mut message_ids, creation, malformed, timestamp_deltas, keyless, has_queue_times, .. } =
-        found;
+    let Found {
+        mut message_ids, creation, malformed, timestamp_deltas, keyless, has_queue_times, times, ..
+    } = found;
     let (min_delta, max_delta) = timestamp_deltas.unwrap_or_default();
     add_batch_id(&mut message_ids, header.record_count, &request.body);
+    let clears_timestamps = rules.clear_timestamps && (min_delta, max_delta) != (0, 0);
     let mut rewritten = None;
-    if rules.clear_timestamps && (min_delta, max_delta) != (0, 0) {
-        rewritten = Some(without_timestamps(&mut header, plain)?);
+    if clears_timestamps || !times.is_empty() {
+        rewritten = Some(rewrite(&mut header, plain, clears_timestamps, &times)?);
     }
+    let due = times.iter().filter(|((_, field), _)| *field == field::DELIVER_AT_MS).map(|(_, time)| *time);
+    let last_due = due.max().unwrap_or(found.last_due);
     Ok(Checked {
         header,
         message_ids,
@@ -192,15 +227,30 @@ pub(crate) fn check(request: &Request, rules: Rules, validator: Option<Validator
         rewritten,
         invalid,
         keyless,
+        misplaced: found.misplaced,
         has_queue_times,
+        last_due,
     })
 }
 
-/// A native body whose records all have the batch's base timestamp. Updates the header.
-fn without_timestamps(header: &mut BatchHeader, plain: &[u8]) -> Result<Bytes, Error> {
+/// A native body with `times` in place of the durations. With `clears_timestamps`, all its records have the batch's base
+/// timestamp. Updates the header.
+fn rewrite(
+    header: &mut BatchHeader,
+    plain: &[u8],
+    clears_timestamps: bool,
+    times: &BTreeMap<(u32, u64), TimestampMs>,
+) -> Result<Bytes, Error> {
     let mut body = Vec::with_capacity(plain.len());
-    for place in record::places(plain)? {
-        let fields = record::without(&plain[place], |field, _| field == record::field::TIMESTAMP_DELTA)?;
+    for (index, place) in (0..).zip(record::places(plain)?) {
+        let mut fields = record::without(&plain[place], |number, _| match number {
+            field::TIMESTAMP_DELTA => clears_timestamps,
+            field::DELIVER_AT_MS | field::EXPIRE_AT_MS => times.contains_key(&(index, number)),
+            _ => matches!(number, field::DELAY_MS | field::EXPIRE_AFTER_MS),
+        })?;
+        for ((_, number), time) in times.range((index, 0)..=(index, u64::MAX)) {
+            record::add_number(&mut fields, *number, *time);
+        }
         record::add_bytes(&mut body, record::RECORDS_FIELD, &fields);
     }
     if header.compression != Compression::None {
@@ -262,7 +312,9 @@ fn check_kafka(
         max_timestamp: summary.max_timestamp.unwrap_or(kafka::NO_TIMESTAMP),
         invalid,
         keyless: found.keyless,
+        misplaced: found.misplaced,
         has_queue_times: found.has_queue_times,
+        last_due: 0,
     })
 }
 

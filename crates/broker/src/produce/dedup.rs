@@ -2,8 +2,8 @@
 //!
 //! | Writer | Window |
 //! | --- | --- |
-//! | A client that builds its batches, whose retries have sequence numbers | the topic's `dedup_window`, if it has one |
-//! | A caller for which the node builds them, whose retries have only the IDs | the topic's, or else five minutes |
+//! | A client that builds its batches, whose retries have sequence numbers | the topic's `dedup_window`, unless that is 0 |
+//! | A caller for which the node builds them, whose retries have only the IDs | the topic's, or five minutes if that is 0 |
 //! | The cluster, for dead letters and their replays | one day |
 //!
 //! Added partitions send a retry to another partition, so the node first looks for its ID where the earlier counts put it.
@@ -14,7 +14,7 @@ use flotilla_machine::partitions::Partition;
 use flotilla_types::TimestampMs;
 use std::time::Duration;
 
-const DEFAULT_WINDOW: Duration = Duration::from_secs(300);
+const DEFAULT_WINDOW: Duration = flotilla_types::topic::DEFAULT_DEDUP_WINDOW;
 /// A partition stores only the window with its IDs, so its length marks the records that name their partition. Otherwise a
 /// schedule would prevent added partitions forever.
 const UNHASHED_WINDOW: Duration = Duration::from_millis(300_001);

@@ -9,6 +9,7 @@ use flotilla_machine::partitions::Refusal;
 use flotilla_types::compression::DecompressError;
 use flotilla_types::error::Describe;
 use flotilla_types::record::{WalkError, kafka};
+use flotilla_types::topic::KeyHash;
 use flotilla_types::{Failure, GroupId, LeaderHint, Mutant, PartitionId, Reason, TopicName, planted};
 use std::time::Duration;
 
@@ -76,6 +77,38 @@ pub enum Error {
         /// The records' indexes in the batch.
         records: Vec<u32>,
     },
+    /// A record would split its key between two partitions.
+    #[error(
+        "record {index} is in partition {partition}, but its key belongs to partition {expected}, and a queue of topic {topic} \
+         has per-key order or unique jobs; use the partitioner {} (in librdkafka, partitioner={}), or if all producers use \
+         another, run `flotilla topic update {topic} --partitioner NAME` with murmur2, crc32 (librdkafka's default) or any",
+        .hash.name(),
+        if *.hash == KeyHash::Crc32 { "consistent_random" } else { "murmur2_random" }
+    )]
+    MisplacedKey {
+        topic: TopicName,
+        /// The record's index in the batch.
+        index: u32,
+        partition: PartitionId,
+        /// The partition of its key.
+        expected: PartitionId,
+        /// The topic's `partitioner`.
+        hash: KeyHash,
+    },
+    /// Retention would delete a record before it is due.
+    #[error(
+        "a record is due only after the retention of {} in topic {topic}, which has no queue group to keep it; create the \
+         queue first with `flotilla queue create {topic}`",
+        flotilla_types::duration::format(*.retention)
+    )]
+    NoQueue {
+        topic: TopicName,
+        /// The topic's retention time.
+        retention: Duration,
+    },
+    /// The queue of a job could not be created.
+    #[error("{}", .0.message)]
+    Queue(Box<Failure>),
     /// Its transaction did not let the partition join, or is another one.
     #[error("{}", .0.message)]
     Transaction(Box<Failure>),
@@ -187,6 +220,7 @@ impl Error {
                 | WalkError::TooManyHeaders { index }
                 | WalkError::OffsetDelta { index },
             ) => one(*index),
+            Self::MisplacedKey { index, .. } => one(*index),
             Self::Refused(Refusal::MessageIdTwice { second, .. }) => one(*second),
             Self::Refused(Refusal::MessageIdsKnown { known }) => known
                 .iter()
@@ -223,7 +257,12 @@ impl Describe for Error {
             Self::TooLarge { bytes, limit } | Self::TooLargeForNode { bytes, limit } => {
                 Failure::new(Reason::BatchTooLarge, message).with("bytes", bytes).with("limit", limit)
             }
-            Self::Header(_) | Self::Timestamp { .. } => Failure::new(Reason::InvalidArgument, message),
+            Self::MisplacedKey { index, .. } => {
+                Failure::new(Reason::InvalidArgument, message).with("record", index)
+            }
+            Self::Header(_) | Self::Timestamp { .. } | Self::NoQueue { .. } => {
+                Failure::new(Reason::InvalidArgument, message)
+            }
             Self::NotInSync { .. } => Failure::new(Reason::NotEnoughReplicas, message)
                 .action(flotilla_types::Action::Retry)
                 .retry_after(Duration::from_millis(200)),
@@ -242,7 +281,9 @@ impl Describe for Error {
             Self::MissingKeys { records, .. } => {
                 Failure::new(Reason::InvalidArgument, message).with("record", records.first().unwrap_or(&0))
             }
-            Self::Transaction(failure) | Self::ReadOnly(failure) => (**failure).clone(),
+            Self::Transaction(failure) | Self::ReadOnly(failure) | Self::Queue(failure) => {
+                (**failure).clone()
+            }
             Self::Overloaded(Overloaded { retry_after, .. }) | Self::Behind { retry_after, .. } => {
                 Failure::new(Reason::Overloaded, message).retry_after(*retry_after)
             }

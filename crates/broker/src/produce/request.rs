@@ -29,6 +29,8 @@ pub struct Request {
     pub transactional_id: Option<TransactionalId>,
     /// How long message IDs are deduplicated if the topic has no window.
     pub default_dedup_window: Option<Duration>,
+    /// Whether the records are jobs, which require the topic to have a queue group.
+    pub has_jobs: bool,
     /// How long to wait for the outcome; zero = the node's default.
     pub timeout: Duration,
     /// From [`Broker::start_produce_trace`](crate::Broker::start_produce_trace). If `None`, the trace starts with the call.
@@ -57,6 +59,7 @@ impl Request {
             expected_offset: None,
             transactional_id: None,
             default_dedup_window: None,
+            has_jobs: false,
             timeout: Duration::ZERO,
             trace: None,
         }

@@ -4,6 +4,7 @@ use crate::context::TraceHeader;
 use bytes::Bytes;
 use flotilla_filter::key_hash;
 use flotilla_types::record::{self, WalkError, field};
+use flotilla_types::topic::KeyHash;
 use flotilla_types::trace::{TRACEPARENT, TraceContext, TraceId};
 use flotilla_types::{Offset, PartitionId, TimestampMs};
 
@@ -45,9 +46,9 @@ pub struct Sent {
 
 impl NewRecord {
     /// The partition that its key, or else its message ID, maps to.
-    pub fn hashed_partition(&self, partitions: u32) -> Option<PartitionId> {
+    pub fn hashed_partition(&self, hash: KeyHash, partitions: u32) -> Option<PartitionId> {
         let key = self.key.as_deref().or(self.message_id.as_deref().map(str::as_bytes))?;
-        Some(key_hash::partition_for(key, partitions))
+        Some(key_hash::partition_with(hash, key, partitions))
     }
 
     pub(crate) fn parent(&self) -> Option<TraceContext> {

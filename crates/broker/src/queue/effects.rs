@@ -5,8 +5,10 @@
 //! | `survey` | counts the affected records and jobs at the partitions' leaders |
 //! | `topics` | the effects of updating, trimming and deleting a topic |
 //! | `groups` | the effects of changing, moving and deleting a queue group |
+//! | `keys` | refuses the changes that would split a key between partitions |
 
 mod groups;
+mod keys;
 pub(crate) mod survey;
 mod topics;
 

@@ -119,7 +119,7 @@ impl ShareGroups {
         }
         let creating = if has_records { None } else { Some(self.creation.lock().await) };
         let (stored, record) = (configs::stored(queues, group).await?, queues.current_record(group).await?);
-        let mut initial = configs::apply(configs::defaults(queues), &stored)?;
+        let mut initial = configs::apply(configs::defaults(queues, &topics), &stored)?;
         let is_native = !record.topics.is_empty() && !configs::is_from_kafka(&record.definition.settings);
         let start_after =
             since.map(|since| configs::start_after(&stored, since, is_native)).transpose()?.flatten();

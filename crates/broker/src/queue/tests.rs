@@ -13,6 +13,7 @@ mod control;
 mod creation;
 mod dead_letters;
 mod deep;
+mod defaults;
 mod deposed;
 mod depth;
 mod disks;

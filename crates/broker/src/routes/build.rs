@@ -7,7 +7,8 @@ use flotilla_machine::controller::{
     Changed, Controller, Member, MemberState, NodeState, Replica, ReplicaSet, Retirement, Topic,
     topic_restore_setting,
 };
-use flotilla_types::{LogIndex, NodeId, ShardId, Term, TopicName};
+use flotilla_types::topic::KeyHash;
+use flotilla_types::{FeatureLevel, LogIndex, NodeId, ShardId, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -147,12 +148,17 @@ impl Routes {
         let settings = controller.settings();
         let restored_below = settings.get(RESTORED_BELOW).and_then(|index| index.parse().ok()).unwrap_or(0);
         let kafka = KafkaConfigs::new(&topic.config, &topic.labels, &self.topic_defaults);
+        let mut resolved = kafka.effective(&topic.config).resolved();
+        if controller.level() < FeatureLevel::V0_5 || controller.awaits_topic_migration() {
+            resolved.dedup_window = resolved.dedup_window.filter(|_| topic.config.dedup_window.is_some());
+            resolved.partitioner = topic.config.partitioner.unwrap_or(KeyHash::Any);
+        }
         let partitions = topic.partitions.iter();
         self.topics.insert(Arc::new(TopicRoute {
             name: name.clone(),
             id: topic.id,
             config: topic.config.clone(),
-            resolved: kafka.effective(&topic.config).resolved(),
+            resolved,
             kafka,
             labels: topic.labels.clone(),
             created_at: topic.created_at,

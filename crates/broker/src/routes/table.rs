@@ -119,6 +119,15 @@ impl TopicRoute {
         self.is_restoring || self.is_retired
     }
 
+    /// The partition that a key maps to.
+    pub fn partition_of(&self, key: &[u8]) -> PartitionId {
+        flotilla_filter::key_hash::partition_with(
+            self.resolved.partitioner,
+            key,
+            self.partitions.len() as u32,
+        )
+    }
+
     /// Fails while the topic is read-only.
     pub(crate) fn check_writable(&self) -> Result<(), Failure> {
         if self.is_retired {

@@ -6,7 +6,6 @@ use super::{definition, describe, record, upcoming};
 use crate::context::Context;
 use crate::core::control::{Error, find_topic};
 use crate::forward::{Component, RequestError};
-use flotilla_filter::key_hash;
 use flotilla_machine::controller::{Refusal, Schedule};
 use flotilla_types::schedule::{NAME_HEADER, ScheduleOptions, TIME_HEADER};
 use flotilla_types::text::abbreviate;
@@ -54,7 +53,7 @@ impl Scheduler {
 
         let topic = Arc::clone(find_topic(&core.routes(), &spec.topic)?);
         let key = spec.key.as_deref().unwrap_or(spec.name.as_bytes());
-        let hashed = key_hash::partition_for(key, topic.partitions.len() as u32);
+        let hashed = topic.partition_of(key);
         // Only the leader can move a schedule to its key's partition without repeating a run.
         let kept =
             old.as_ref().filter(|old| old.definition.topic == topic.id && old.definition.key == spec.key);

@@ -9,10 +9,11 @@ use crate::exit::is_not_found;
 use crate::json::inline;
 use bytes::Bytes;
 use flotilla_client::admin::Change;
-use flotilla_client::partitioner::partition_for;
+use flotilla_client::partitioner::Partitioner;
 use flotilla_client::queue::admin::{Recurrence, ScheduleSpec};
 use flotilla_client::{Admin, Header};
 use flotilla_export::yaml::document::{Content, Entry, Line, Node};
+use flotilla_types::topic::KeyHash;
 use flotilla_types::{PartitionId, TopicName, duration};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -119,8 +120,10 @@ pub(super) fn export(state: &State) -> BTreeMap<&String, Fields> {
         let mut spec = schedule.spec.clone();
         // A schedule whose topic was deleted cannot be created.
         let Some(found) = state.topics.get(&spec.topic) else { continue };
+        let is_crc32 = found.settings.partitioner == Some(KeyHash::Crc32);
+        let hash = if is_crc32 { Partitioner::Crc32 } else { Partitioner::Murmur2 };
         let default =
-            partition_for(spec.key.as_deref().unwrap_or(name.as_bytes()), found.topic.partition_count);
+            hash.partition_for(spec.key.as_deref().unwrap_or(name.as_bytes()), found.topic.partition_count);
         spec.partition.take_if(|partition| *partition == default);
         exported.insert(name, fields(&spec, schedule.paused));
     }

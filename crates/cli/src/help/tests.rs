@@ -133,7 +133,7 @@ const COMMANDS: &[(&str, &str)] = &[
 
 /// Every global option.
 const GLOBALS: &str = "--endpoints a:1 --profile p -X call_timeout=1s --token-file t --cafile ca --cert c --cert-key k \
-    --forward --no-progress --otlp o --trace-ratio 1 --verbose";
+    --forward --allow-plaintext --no-progress --otlp o --trace-ratio 1 --verbose";
 
 /// Undoes line wrapping, which depends on the terminal.
 fn unwrapped(text: &str) -> String {
@@ -259,6 +259,7 @@ fn global_options_are_parsed_before_and_after_every_command() {
                 cert,
                 cert_key,
                 forward,
+                allow_plaintext,
                 no_progress,
                 otlp,
                 trace_ratio,
@@ -271,7 +272,7 @@ fn global_options_are_parsed_before_and_after_every_command() {
                 "{line}"
             );
             assert_eq!(set, ["call_timeout=1s"], "{line}");
-            assert!(forward && no_progress && verbose, "{line}");
+            assert!(forward && allow_plaintext && no_progress && verbose, "{line}");
         }
     }
 }

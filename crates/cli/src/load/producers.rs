@@ -233,9 +233,10 @@ async fn one(
 
 async fn plainly(producer: Producer, mut senders: Senders<'_>) -> Result<(), Failed> {
     let sent = senders.until(SendTarget::Producer(&producer), Duration::MAX).await;
-    producer.flush().await;
+    // The deliveries count their own failures.
+    producer.flush().await.ok();
     drop(senders);
-    producer.close().await;
+    producer.close().await.ok();
     sent.map(drop)
 }
 

@@ -101,7 +101,7 @@ pub struct Arguments {
     pub(super) print_deliveries: bool,
     /// Set by `flotilla queue send`
     #[arg(skip)]
-    pub(super) skips_blank_lines: bool,
+    pub(super) are_jobs: bool,
     #[command(flatten)]
     pub output: OutputArgument,
     #[command(flatten)]

@@ -62,7 +62,7 @@ pub(super) fn missing_protection(
     }
     (!effects.is_empty()).then(|| {
         format!(
-            "group {} {}, as is the default for groups that Kafka clients create; to change that, run `{}`",
+            "group {} {}; to change that, run `{}`",
             group.group_id,
             effects.join(" and "),
             shell::command("queue update", &[], &options)

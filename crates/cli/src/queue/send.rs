@@ -6,7 +6,6 @@ use crate::existence::require_topic;
 use crate::exit::{Failed, is_not_found};
 use crate::produce::{self, Jobs};
 use crate::session::Session;
-use crate::warnings::warn;
 use clap::Args;
 use flotilla_types::Reason;
 use std::time::Duration;
@@ -50,7 +49,6 @@ pub(super) async fn run(session: &Session, arguments: Arguments) -> Result<(), F
             let unknown =
                 format!("queue {name} does not exist; create it with `flotilla queue create {name}`");
             require_topic(&client.admin(), &name).await.map_err(|_| Failed::NotFound(unknown))?;
-            warn(&format!("topic {name} has no queue group of that name; its first worker creates it"));
             name
         }
         Err(error) => return Err(error.into()),

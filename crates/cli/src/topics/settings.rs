@@ -51,7 +51,7 @@ impl Args for Settings {
                 Kind::SchemaCheck => "CHECK",
                 Kind::Cleanup => "POLICY",
                 Kind::SchemaFraming => "FRAMING",
-                Kind::Message => "NAME",
+                Kind::Message | Kind::KeyHash => "NAME",
                 Kind::Subjects => "SUBJECTS",
             };
             Arg::new(setting.name)
@@ -121,6 +121,7 @@ pub(super) fn to_json(config: &TopicSettings) -> Json {
                 | Value::SchemaCheck(_)
                 | Value::Cleanup(_)
                 | Value::SchemaFraming(_)
+                | Value::KeyHash(_)
                 | Value::Message(_)
                 | Value::Subjects(_)),
             ) => Json::from(name.to_string()),

@@ -21,7 +21,7 @@
 //!
 //! *Offsets are committed after their results.* A commit waits for the records that the client's producers have sent.
 //! After a failed send, auto-commit is suspended until the application has received the error from the
-//! [`Delivery`](crate::Delivery), [`try_flush`](crate::Producer::try_flush) or `commit`, and has polled again.
+//! [`Delivery`](crate::Delivery), [`flush`](crate::Producer::flush) or `commit`, and has polled again.
 //!
 //! *Committed offsets never decrease*, except after a [`seek`](GroupHandle::seek) or an offset reset by an
 //! administrator.

@@ -190,7 +190,7 @@ impl Transaction<'_> {
     pub async fn commit(mut self) -> Result<()> {
         let flushed = async {
             tokio::select! {
-                () = self.core.producer.flush() => Ok(()),
+                () = self.core.producer.drain() => Ok(()),
                 cause = self.scope.failed() => Err(cause),
             }
         };

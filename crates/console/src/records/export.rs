@@ -19,7 +19,7 @@ pub(crate) const PATH: &str = "/console/topics/export";
 pub(crate) const FILE_MAX_BYTES: usize = 32 << 20;
 const SCANNED_MAX_BYTES: usize = 512 << 20;
 const STEP_RECORDS: usize = 10_000;
-const CSV: csv::Layout = csv::Layout { has_schema_column: true, encodes_unsafe_text: true };
+const CSV: csv::Layout = csv::Layout { encodes_unsafe_text: true };
 
 /// `records` are those of the current page.
 pub(super) fn menu(params: &Params, records: &[Record]) -> Markup {
@@ -150,12 +150,13 @@ fn append(
         if file.len() > FILE_MAX_BYTES {
             break;
         }
+        let decoded = converter.decode_for_export(record).and_then(Result::ok).map(|decoded| decoded.json);
         if is_csv {
-            CSV.write(&fields(topic, record), &mut file);
+            CSV.write(&fields(topic, record), decoded.as_deref(), &mut file);
         } else {
             let mut line = json::to_json(&fields(topic, record)).to_string();
-            if let Some(Ok(decoded)) = converter.decode_for_export(record) {
-                json::append_decoded(&mut line, &decoded.json);
+            if let Some(decoded) = &decoded {
+                json::append_decoded(&mut line, decoded);
             }
             file.extend_from_slice(line.as_bytes());
             file.push(b'\n');

@@ -42,6 +42,7 @@ pub(super) fn default_text(setting: &Setting) -> String {
             "none"
         }
         Kind::SchemaFraming => "any",
+        Kind::KeyHash => "murmur2",
         Kind::Ratio => "0",
         Kind::Bool => "false",
         Kind::SchemaCheck => SchemaCheck::default().name(),

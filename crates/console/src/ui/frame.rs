@@ -70,7 +70,7 @@ impl Frame<'_> {
                 span.avatar { (Icon::User) }
                 div.account-name title=(plain(user)) {
                     (text(user))
-                    @if self.is_read_only { div.detail { "Read-only" } }
+                    @if self.is_read_only { div.detail { "Full API access" } }
                 }
                 @if let Some(url) = &self.sign_in { a href=(url) { "Sign in" } }
                 @if self.can_sign_out {

@@ -66,7 +66,12 @@ pub(crate) fn describe(service: &Service) -> Vec<Entry> {
         (
             "offsets.retention.minutes",
             Type::Int,
-            (groups.offsets_expiry.as_secs() / 60).to_string(),
+            if groups.offsets_expiry.is_zero() {
+                i32::MAX as u64
+            } else {
+                groups.offsets_expiry.as_secs() / 60
+            }
+            .to_string(),
             "The setting broker.groups.offsets_expiry",
         ),
         (

@@ -113,6 +113,12 @@ pub enum Command {
     /// Like `AddPartitions`, and records that message IDs may be in the partitions of the count `from` until `until`.
     #[kind(146, V0_4)]
     GrowTopic { topic: TopicId, from: u32, placement: Vec<Vec<NodeId>>, now: TimestampMs, until: TimestampMs },
+    /// Sets whether a topic gets further replicas when nodes join.
+    #[kind(149, V0_5)]
+    SetAwaitingReplicas { topic: TopicId, is_awaiting: bool },
+    /// Adapts the topics that existed below feature level 18 to its defaults. A repeat has no effect.
+    #[kind(151, V0_5)]
+    MigrateTopics {},
     /// Removes a topic with its partitions.
     #[kind(39, BASE)]
     DeleteTopic { topic: TopicId },

@@ -41,7 +41,7 @@ impl Subject {
         let (kind, id) = key.split_first()?;
         let is = |kinds: &[RowKind]| kinds.iter().any(|other| *other as u8 == *kind);
         let shard = || Some(ShardId(u32::from_be_bytes(id.try_into().ok()?)));
-        Some(if is(&[RowKind::Topic, RowKind::TopicGrowth]) {
+        Some(if is(&[RowKind::Topic, RowKind::TopicGrowth, RowKind::AwaitingReplicas]) {
             Self::Topic(TopicId(u64::from_be_bytes(id.try_into().ok()?)))
         } else if is(&[RowKind::PlacedPartition]) {
             Self::Partition(shard()?)

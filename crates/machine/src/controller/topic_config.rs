@@ -5,7 +5,8 @@
 
 use crate::encoding::{Bad, Field, Reader};
 use flotilla_types::topic::{
-    Cleanup, Entry, Kind, Retention, SETTINGS, Setting, SubjectPatterns, TopicSettings, Value, required_level,
+    Cleanup, Entry, KeyHash, Kind, Retention, SETTINGS, Setting, SubjectPatterns, TopicSettings, Value,
+    required_level,
 };
 use flotilla_types::{FeatureLevel, MessageName, SchemaCheck, SchemaFraming, SubjectName};
 use std::time::Duration;
@@ -31,8 +32,14 @@ pub(crate) fn level_after<T: Field>(fields: &[u8]) -> FeatureLevel {
     T::take(&mut reader).and_then(|_| take_level(&mut reader)).unwrap_or(FeatureLevel::BASE)
 }
 
+/// A duration of 0 is invalid below level 18.
+fn stored_level(entries: &[Entry]) -> FeatureLevel {
+    let has_zero = entries.iter().any(|(_, value)| *value == Some(Value::Duration(Duration::ZERO)));
+    required_level(entries).max(if has_zero { FeatureLevel::V0_5 } else { FeatureLevel::BASE })
+}
+
 fn put(entries: &[Entry], out: &mut Vec<u8>) {
-    let level = required_level(entries);
+    let level = stored_level(entries);
     if level > FeatureLevel::BASE {
         out.push(LEVEL_MARKER);
         level.get().put(out);
@@ -50,6 +57,7 @@ fn put(entries: &[Entry], out: &mut Vec<u8>) {
             Some(Value::Subject(name)) => SubjectName::from(name).put(out),
             Some(Value::SchemaCheck(check)) => (check == SchemaCheck::Body).put(out),
             Some(Value::Cleanup(cleanup)) => (cleanup as u8).put(out),
+            Some(Value::KeyHash(hash)) => (hash as u8).put(out),
             Some(Value::SchemaFraming(framing)) => (framing as u8).put(out),
             Some(Value::Message(name) | Value::Subjects(name)) => name.as_str().to_owned().put(out),
         }
@@ -64,7 +72,7 @@ fn take(table: &'static [Setting], reader: &mut Reader<'_>) -> Result<Vec<Entry>
         entries.push((setting, if is_set { Some(take_value(setting.kind, reader)?) } else { None }));
     }
     // A configuration has exactly one encoding.
-    if required_level(&entries) == level { Ok(entries) } else { Err(WRONG_LEVEL) }
+    if stored_level(&entries) == level { Ok(entries) } else { Err(WRONG_LEVEL) }
 }
 
 fn take_level(reader: &mut Reader<'_>) -> Result<FeatureLevel, Bad> {
@@ -91,6 +99,10 @@ fn take_value(kind: Kind, reader: &mut Reader<'_>) -> Result<Value, Bad> {
         Kind::Cleanup => {
             let cleanup = Cleanup::ALL.get(usize::from(u8::take(reader)?)).copied();
             Value::Cleanup(cleanup.ok_or(Bad("a cleanup policy unknown to this build"))?)
+        }
+        Kind::KeyHash => {
+            let hash = KeyHash::ALL.get(usize::from(u8::take(reader)?)).copied();
+            Value::KeyHash(hash.ok_or(Bad("a partitioner unknown to this build"))?)
         }
         Kind::SchemaFraming => {
             let framing = SchemaFraming::ALL.get(usize::from(u8::take(reader)?)).copied();

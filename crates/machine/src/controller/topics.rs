@@ -11,7 +11,7 @@ use bytes::Bytes;
 use flotilla_types::limits::TOPIC_MAX_PARTITIONS;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{LogIndex, NodeId, PartitionId, ShardId, TimestampMs, TopicId, TopicName, WriteSet};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most partitions in all topics together.
 pub const PARTITIONS_MAX: u64 = 200_000;
@@ -95,6 +95,8 @@ pub(super) struct Topics {
     names: BTreeMap<TopicId, TopicName>,
     shards: BTreeMap<ShardId, (TopicId, PartitionId)>,
     counts: Counts,
+    /// The topics that have fewer replicas than the default only because the cluster had too few nodes.
+    awaiting_replicas: BTreeSet<TopicId>,
     /// Partitions read before their topic, while loading.
     loading: BTreeMap<(TopicId, PartitionId), PlacedPartition>,
 }
@@ -189,6 +191,15 @@ impl Topics {
         Ok(Outcome::TopicUpdated { topic: id })
     }
 
+    /// The settings must be valid.
+    pub fn set_config(&mut self, id: TopicId, config: TopicSettings, changes: &mut WriteSet) {
+        let Some(name) = self.names.get(&id) else { return };
+        if let Some(topic) = self.by_name.get_mut(name).filter(|topic| topic.config != config) {
+            topic.config = config;
+            put_topic(name, topic, changes);
+        }
+    }
+
     pub fn add_partitions(
         &mut self,
         at: LogIndex,
@@ -228,6 +239,25 @@ impl Topics {
         row::put(changes, RowKind::TopicGrowth, &id.get().to_be_bytes(), earlier_counts);
     }
 
+    pub fn awaiting_replicas(&self) -> &BTreeSet<TopicId> {
+        &self.awaiting_replicas
+    }
+
+    /// Has no effect on a deleted topic.
+    pub fn set_awaiting_replicas(&mut self, id: TopicId, is_awaiting: bool, changes: &mut WriteSet) {
+        let key = id.get().to_be_bytes();
+        if is_awaiting && self.names.contains_key(&id) && self.awaiting_replicas.insert(id) {
+            row::put(changes, RowKind::AwaitingReplicas, &key, &());
+        } else if !is_awaiting && self.awaiting_replicas.remove(&id) {
+            row::delete(changes, RowKind::AwaitingReplicas, &key);
+        }
+    }
+
+    pub fn awaiting_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        let row = |id: &TopicId| row::row(RowKind::AwaitingReplicas, &id.get().to_be_bytes(), &());
+        out.extend(self.awaiting_replicas.iter().map(row));
+    }
+
     pub fn delete(&mut self, at: LogIndex, id: TopicId, changes: &mut WriteSet) -> Result<Outcome, Refusal> {
         if id.get() >= at.get() {
             return Err(Refusal::TopicUnknown { topic: id });
@@ -236,6 +266,7 @@ impl Topics {
         // Ids are never reused, so a topic that is not there was deleted. This is the answer to a repeat.
         let Some(topic) = topic else { return Ok(Outcome::TopicDeleted { topic: id, shards: Vec::new() }) };
         row::delete(changes, RowKind::Topic, &id.get().to_be_bytes());
+        self.set_awaiting_replicas(id, false, changes);
         if !topic.earlier_counts.is_empty() {
             row::delete(changes, RowKind::TopicGrowth, &id.get().to_be_bytes());
         }
@@ -372,6 +403,9 @@ impl Topics {
             if let Some(other) = self.by_name.insert(name.clone(), topic) {
                 return Err(Broken::new(format!("topics {} and {id} are both called {name}", other.id)));
             }
+        } else if row.kind == RowKind::AwaitingReplicas {
+            row.value::<()>()?;
+            self.awaiting_replicas.insert(TopicId(row.id_u64()?));
         } else if row.kind == RowKind::TopicGrowth {
             self.by_id_mut(TopicId(row.id_u64()?)).ok_or_else(|| row.bad_key())?.earlier_counts =
                 row.value()?;

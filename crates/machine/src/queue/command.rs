@@ -120,6 +120,9 @@ pub enum Command {
         /// The leader's clock.
         now: TimestampMs,
     },
+    /// Like `Cancel`, for records that have expired. They count as dropped.
+    #[kind(150, V0_5)]
+    Drop { group: GroupId, created: LogIndex, ranges: Vec<(Offset, Offset)>, now: TimestampMs },
     /// Settles records that a caller has cancelled. Has no effect if the group was recreated or rewound.
     #[kind(123, V0_2)]
     Cancel {
@@ -246,6 +249,7 @@ impl Command {
             | Self::Create { now, .. }
             | Self::Update { now, .. }
             | Self::Cancel { now, .. }
+            | Self::Drop { now, .. }
             | Self::CreateAt { now, .. }
             | Self::Define { now, .. }
             | Self::Skip { now, .. } => *now,

@@ -15,6 +15,11 @@ pub struct Definition {
 fields!(Definition { policy, settings, paused_until });
 
 impl Definition {
+    /// Whether the group relies on the records of a key being in one partition.
+    pub fn depends_on_keys(&self) -> bool {
+        self.policy.order_by_key || self.settings.is_unique()
+    }
+
     /// Whether failed records are stored as dead letters.
     pub fn stores_dead_letters(&self) -> bool {
         self.settings.dead_letters != Some(false) || self.policy.dead_letter_topic.is_some()

@@ -2,8 +2,8 @@
 
 use crate::convert::{Invalid, duration_from_wire, duration_to_wire};
 use crate::v1;
-use crate::v1::topic_config::{Cleanup, Flush, SchemaCheck, SchemaFraming};
-use flotilla_types::topic::{Retention, SETTINGS, Setting, SubjectPatterns, TopicSettings};
+use crate::v1::topic_config::{Cleanup, Flush, Partitioner, SchemaCheck, SchemaFraming};
+use flotilla_types::topic::{KeyHash, Retention, SETTINGS, Setting, SubjectPatterns, TopicSettings};
 use flotilla_types::{MessageName, SubjectName, schema, topic};
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ impl WireValue for Duration {
 
     fn read(setting: &Setting, wire: Self::Wire) -> Result<Option<Self>, Invalid> {
         let time = wire.map(|time| duration_from_wire(setting.path, time)).transpose()?;
-        Ok(time.filter(|time| !time.is_zero()))
+        Ok(time.filter(|time| !time.is_zero() || setting.stores_zero()))
     }
 
     fn write(value: Option<Self>) -> Self::Wire {
@@ -222,6 +222,28 @@ impl WireValue for topic::Cleanup {
             Self::Delete => Cleanup::Delete,
             Self::Compact => Cleanup::Compact,
             Self::CompactDelete => Cleanup::CompactDelete,
+        })
+    }
+}
+
+impl WireValue for KeyHash {
+    type Wire = i32;
+
+    fn read(setting: &Setting, wire: i32) -> Result<Option<Self>, Invalid> {
+        match Partitioner::try_from(wire) {
+            Ok(Partitioner::Unspecified | Partitioner::Murmur2) => Ok(None),
+            Ok(Partitioner::Crc32) => Ok(Some(Self::Crc32)),
+            Ok(Partitioner::Any) => Ok(Some(Self::Any)),
+            Err(_) => Err(Invalid::unknown(setting.path, wire)),
+        }
+    }
+
+    fn write(value: Option<Self>) -> i32 {
+        i32::from(match value {
+            None => Partitioner::Unspecified,
+            Some(Self::Murmur2) => Partitioner::Murmur2,
+            Some(Self::Crc32) => Partitioner::Crc32,
+            Some(Self::Any) => Partitioner::Any,
         })
     }
 }

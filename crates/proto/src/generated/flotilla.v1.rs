@@ -566,8 +566,8 @@ pub struct TopicConfig {
     pub flush: i32,
     #[prost(int32, tag = "5")]
     pub max_batch_bytes: i32,
-    /// How long each partition remembers a Record.message_id for deduplication. 0 disables
-    /// deduplication.
+    /// How long each partition remembers a Record.message_id for deduplication. The default is 5
+    /// minutes. An explicit 0 disables deduplication.
     #[prost(message, optional, tag = "6")]
     pub dedup_window: ::core::option::Option<::prost_types::Duration>,
     /// If set, record values must use a schema of this subject. Requires feature level 8.
@@ -616,6 +616,10 @@ pub struct TopicConfig {
     /// default is true. Requires feature level 15.
     #[prost(bool, optional, tag = "19")]
     pub archive: ::core::option::Option<bool>,
+    /// The hash that maps keys to partitions. While a queue group has per-key order or unique jobs, a
+    /// record in another partition is refused. Requires feature level 18.
+    #[prost(enumeration = "topic_config::Partitioner", tag = "20")]
+    pub partitioner: i32,
 }
 /// Nested message and enum types in `TopicConfig`.
 pub mod topic_config {
@@ -787,6 +791,52 @@ pub mod topic_config {
                 "SCHEMA_FRAMING_UNSPECIFIED" => Some(Self::Unspecified),
                 "SCHEMA_FRAMING_PREFIX" => Some(Self::Prefix),
                 "SCHEMA_FRAMING_BATCH" => Some(Self::Batch),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Partitioner {
+        /// Same as PARTITIONER_MURMUR2.
+        Unspecified = 0,
+        /// The hash of Flotilla's libraries and of Kafka's Java client.
+        Murmur2 = 1,
+        /// The hash of librdkafka.
+        Crc32 = 2,
+        /// The producers choose, and must keep each key in one partition. Nodes use murmur2.
+        Any = 3,
+    }
+    impl Partitioner {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "PARTITIONER_UNSPECIFIED",
+                Self::Murmur2 => "PARTITIONER_MURMUR2",
+                Self::Crc32 => "PARTITIONER_CRC32",
+                Self::Any => "PARTITIONER_ANY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PARTITIONER_UNSPECIFIED" => Some(Self::Unspecified),
+                "PARTITIONER_MURMUR2" => Some(Self::Murmur2),
+                "PARTITIONER_CRC32" => Some(Self::Crc32),
+                "PARTITIONER_ANY" => Some(Self::Any),
                 _ => None,
             }
         }
@@ -3660,7 +3710,7 @@ pub struct Record {
     /// Headers such as traceparent, tracestate, content-type and correlation-id.
     #[prost(message, repeated, tag = "5")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Idempotency key. Used for deduplication if the topic has a dedup_window.
+    /// Idempotency key, which the partition remembers for the topic's dedup_window.
     #[prost(string, optional, tag = "6")]
     pub message_id: ::core::option::Option<::prost::alloc::string::String>,
     /// The earliest delivery time, in milliseconds since the Unix epoch. It applies only to queue
@@ -3671,6 +3721,12 @@ pub struct Record {
     /// record instead of delivering it.
     #[prost(int64, optional, tag = "8")]
     pub expire_at_ms: ::core::option::Option<i64>,
+    /// Durations from the append, which do not depend on the producer's clock. The node stores them as
+    /// deliver_at_ms and expire_at_ms, in place of any given ones. Nodes before version 0.5 ignore them.
+    #[prost(int64, optional, tag = "9")]
+    pub delay_ms: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "10")]
+    pub expire_after_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Records {
@@ -3824,6 +3880,10 @@ pub struct ProduceRequest {
     /// ID.
     #[prost(string, optional, tag = "11")]
     pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether the records are jobs. If the topic has no queue group, the node first creates the one of
+    /// its name, as a worker would. A caller that may not read both gets NOT_FOUND.
+    #[prost(bool, tag = "12")]
+    pub jobs: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceResponse {
@@ -14091,7 +14151,7 @@ pub struct NewRecord {
     #[prost(message, repeated, tag = "3")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
     /// A record is not stored if its partition has one with this ID. IDs are remembered for the
-    /// topic's dedup_window, or for 5 minutes if it has none.
+    /// topic's dedup_window, or for 5 minutes if that is 0.
     #[prost(string, optional, tag = "4")]
     pub message_id: ::core::option::Option<::prost::alloc::string::String>,
     /// If unset, the hash of the key or else of the message ID selects the partition. The remaining
@@ -14109,6 +14169,11 @@ pub struct NewRecord {
     /// The schema that the value is encoded with.
     #[prost(int32, optional, tag = "9")]
     pub schema_id: ::core::option::Option<i32>,
+    /// As in Record: these replace the two times, and start at the node's current time.
+    #[prost(int64, optional, tag = "10")]
+    pub delay_ms: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "11")]
+    pub expire_after_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredRecord {
@@ -14386,8 +14451,8 @@ pub mod messaging_client {
         /// An invalid request stores nothing. After any other error, some records may be stored if the
         /// error has `outcome_unknown`. Set message IDs to make a retry safe.
         ///
-        /// The traceparent, tracestate and baggage of the call's metadata become headers of each record
-        /// that has no traceparent.
+        /// The traceparent and tracestate of the call's metadata become headers of each record that has
+        /// no traceparent. So does its baggage, if the node sets `broker.store_baggage`.
         pub async fn send(
             &mut self,
             request: impl tonic::IntoRequest<super::SendRequest>,
@@ -14480,8 +14545,8 @@ pub mod messaging_server {
         /// An invalid request stores nothing. After any other error, some records may be stored if the
         /// error has `outcome_unknown`. Set message IDs to make a retry safe.
         ///
-        /// The traceparent, tracestate and baggage of the call's metadata become headers of each record
-        /// that has no traceparent.
+        /// The traceparent and tracestate of the call's metadata become headers of each record that has
+        /// no traceparent. So does its baggage, if the node sets `broker.store_baggage`.
         async fn send(
             &self,
             request: tonic::Request<super::SendRequest>,

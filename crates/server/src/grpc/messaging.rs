@@ -13,7 +13,7 @@ use flotilla_proto::convert::{self, Invalid, errors};
 use flotilla_proto::v1;
 use flotilla_proto::v1::messaging_server::Messaging;
 use flotilla_types::error::Describe;
-use flotilla_types::{MemberId, TopicName};
+use flotilla_types::{MemberId, TimestampMs, TopicName};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use std::time::Duration;
@@ -23,7 +23,8 @@ use tonic::{Request, Response, Status, Streaming};
 impl Messaging for Api {
     async fn send(&self, request: Request<v1::SendRequest>) -> Result<Response<v1::SendResponse>, Status> {
         let propagated = Some(flotilla_otlp::propagation::extract(request.metadata().as_ref()).into());
-        let (context, (topic, records)) = self.calls.accept("Send", request, send_from_wire)?;
+        let (context, (topic, records)) =
+            self.calls.accept("Send", request, |wire| send_from_wire(wire, self.broker.cluster_time()))?;
         let context = flotilla_broker::Context { propagated, ..context };
         let work = async {
             let sent = self.broker.send_records(&context, &topic, &records).await?;
@@ -82,7 +83,8 @@ impl Messaging for Api {
     }
 }
 
-fn send_from_wire(wire: v1::SendRequest) -> Result<(TopicName, Vec<NewRecord>), Invalid> {
+fn send_from_wire(wire: v1::SendRequest, now: TimestampMs) -> Result<(TopicName, Vec<NewRecord>), Invalid> {
+    let after = |ms: i64| now.saturating_add(ms.max(0));
     let record = |wire: v1::NewRecord| {
         Ok(NewRecord {
             partition: wire.partition.map(convert::partition_id).transpose()?,
@@ -92,8 +94,8 @@ fn send_from_wire(wire: v1::SendRequest) -> Result<(TopicName, Vec<NewRecord>), 
             // Otherwise all records without an ID would be duplicates of each other.
             message_id: wire.message_id.filter(|id| !id.is_empty()),
             timestamp: wire.timestamp_ms,
-            deliver_at: wire.deliver_at_ms,
-            expire_at: wire.expire_at_ms,
+            deliver_at: wire.delay_ms.map(after).or(wire.deliver_at_ms),
+            expire_at: wire.expire_after_ms.map(after).or(wire.expire_at_ms),
             schema_id: wire.schema_id,
         })
     };

@@ -279,6 +279,7 @@ fn request_from_wire(
         expected_offset: expected_offset.transpose()?,
         transactional_id,
         default_dedup_window: None,
+        has_jobs: wire.jobs,
         timeout: Duration::from_millis(timeout_ms),
         trace: None,
     })

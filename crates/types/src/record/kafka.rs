@@ -118,8 +118,9 @@ pub fn walk_within(
         if record.offset_delta != index {
             return Err(Error::OffsetDelta { index, delta: record.offset_delta });
         }
-        if record.key.is_none() {
-            visit.missing_key(index);
+        match record.key {
+            Some(key) => visit.key(index, key),
+            None => visit.missing_key(index),
         }
         if records.headers().len() > limits::RECORD_MAX_HEADERS {
             visit.many_headers(index);

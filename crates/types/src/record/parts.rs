@@ -20,6 +20,10 @@ pub mod field {
     pub const DELIVER_AT_MS: u64 = 7;
     /// Queues do not deliver the record after this time.
     pub const EXPIRE_AT_MS: u64 = 8;
+    /// The leader converts it to [`DELIVER_AT_MS`].
+    pub const DELAY_MS: u64 = 9;
+    /// The leader converts it to [`EXPIRE_AT_MS`].
+    pub const EXPIRE_AFTER_MS: u64 = 10;
 }
 
 pub(super) const HEADER_KEY: u64 = 1;
@@ -65,7 +69,11 @@ impl<'a> Parts<'a> {
                 Field::ExpireAt(at) => parts.expire_at_ms = Some(at),
                 Field::Key(key) => parts.key = Some(key),
                 Field::Header(TRACEPARENT, value) => parts.traceparent = Some(value),
-                Field::OffsetDelta | Field::Header(..) | Field::MessageId(_) | Field::Other => {}
+                Field::OffsetDelta
+                | Field::Header(..)
+                | Field::MessageId(_)
+                | Field::Duration(..)
+                | Field::Other => {}
             }
         }
         Ok(parts)

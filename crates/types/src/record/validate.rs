@@ -18,6 +18,8 @@ pub(super) enum Field<'a> {
     MessageId(&'a [u8]),
     DeliverAt(i64),
     ExpireAt(i64),
+    /// The number of the field of a time, and the milliseconds until that time.
+    Duration(u64, i64),
     /// The value, or an unknown field.
     Other,
 }
@@ -42,8 +44,10 @@ impl<'a> Cursor<'a> {
             }
             (field::DELIVER_AT_MS, Value::Number(at)) => Field::DeliverAt(at as i64),
             (field::EXPIRE_AT_MS, Value::Number(at)) => Field::ExpireAt(at as i64),
+            (field::DELAY_MS, Value::Number(ms)) => Field::Duration(field::DELIVER_AT_MS, ms as i64),
+            (field::EXPIRE_AFTER_MS, Value::Number(ms)) => Field::Duration(field::EXPIRE_AT_MS, ms as i64),
             (field::VALUE, Value::Bytes(_)) => Field::Other,
-            (field::OFFSET_DELTA..=field::EXPIRE_AT_MS, _) => return Err(self.malformed(WRONG_WIRE_TYPE)),
+            (field::OFFSET_DELTA..=field::EXPIRE_AFTER_MS, _) => return Err(self.malformed(WRONG_WIRE_TYPE)),
             _ => Field::Other,
         }))
     }

@@ -1,6 +1,6 @@
 //! The description of a topic setting, and its values as users write them.
 
-use super::{Cleanup, InlineName, SubjectPatterns};
+use super::{Cleanup, InlineName, KeyHash, SubjectPatterns};
 use crate::bytesize::ByteSize;
 use crate::{FeatureLevel, MessageName, SchemaCheck, SchemaFraming, SubjectName, duration};
 use std::fmt;
@@ -42,7 +42,7 @@ pub struct Setting {
 pub enum Kind {
     /// A duration, or unlimited.
     Retention,
-    /// A duration. 0 means not set.
+    /// A duration. 0 means not set, unless the setting [stores it](Setting::stores_zero).
     Duration,
     /// A 64-bit size. Unlimited means not set.
     SizeLimit,
@@ -66,6 +66,8 @@ pub enum Kind {
     Subjects,
     /// `true` or `false`.
     Bool,
+    /// `murmur2`, `crc32` or `any`. `murmur2` means not set.
+    KeyHash,
 }
 
 /// The value of a setting. Only values of the same kind are meaningfully ordered.
@@ -97,7 +99,11 @@ pub enum Value {
     Subjects(InlineName),
     /// See [`Kind::Bool`].
     Bool(bool),
+    /// See [`Kind::KeyHash`].
+    KeyHash(KeyHash),
 }
+
+const ZERO: Value = Value::Duration(Duration::ZERO);
 
 /// How long records are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
@@ -125,7 +131,13 @@ impl Setting {
 
     /// Returns whether the value is within the bounds.
     pub fn accepts(&self, value: Value) -> bool {
-        value >= self.min && self.max.is_none_or(|max| value <= max)
+        (value == ZERO && self.stores_zero())
+            || (value >= self.min && self.max.is_none_or(|max| value <= max))
+    }
+
+    /// Returns whether a duration of 0 disables a feature that is on by default.
+    pub fn stores_zero(&self) -> bool {
+        self.name == "dedup_window"
     }
 
     /// Returns the valid value of a [`Kind::Duration`] that is closest to `time`; `None` if that is "disabled".
@@ -141,7 +153,9 @@ impl Setting {
     pub fn valid_values(&self) -> String {
         let special = match self.kind {
             Kind::Retention | Kind::SizeLimit | Kind::CountLimit => ", or unlimited",
-            Kind::Duration | Kind::Size if self.default.is_some() => ", or 0 for the default",
+            Kind::Duration | Kind::Size if self.default.is_some() && !self.stores_zero() => {
+                ", or 0 for the default"
+            }
             Kind::Duration | Kind::Size => ", or 0 to disable",
             Kind::Ratio => "",
             Kind::Subject => return "a registered subject".to_owned(),
@@ -151,6 +165,7 @@ impl Setting {
             Kind::Message => return "a message of the subject".to_owned(),
             Kind::Subjects => return "comma-separated names, or prefixes that end in *".to_owned(),
             Kind::Bool => return "true or false".to_owned(),
+            Kind::KeyHash => return "murmur2, crc32 or any".to_owned(),
         };
         match self.max {
             Some(max) => format!("{} to {max}{special}", self.min),
@@ -163,7 +178,7 @@ impl Setting {
         let expected = format!("expected {}", self.valid_values());
         match self.kind.parse(text) {
             Ok(Some(value)) if self.parse_checks_bounds && !self.accepts(value) => Err(expected),
-            Ok(value) => Ok(value),
+            Ok(value) => Ok(value.or(self.stores_zero().then_some(ZERO))),
             Err(why) if matches!(self.kind, Kind::Subject | Kind::Message | Kind::Subjects) => Err(why),
             Err(_) if self.kind.is_well_formed(text) => {
                 Err(format!("{} is too large; {expected}", text.trim()))
@@ -225,6 +240,11 @@ impl Kind {
                 let flag = text.to_ascii_lowercase().parse::<bool>();
                 Some(Value::Bool(flag.map_err(|_| format!("{text:?} is not a boolean"))?))
             }
+            Self::KeyHash => {
+                let hash = KeyHash::ALL.into_iter().find(|hash| hash.name().eq_ignore_ascii_case(text));
+                let hash = hash.ok_or_else(|| format!("{text:?} is not a partitioner"))?;
+                (hash != KeyHash::Murmur2).then_some(Value::KeyHash(hash))
+            }
             Self::Cleanup => {
                 let cleanup = Cleanup::parse(text)?;
                 cleanup.is_compacted().then_some(Value::Cleanup(cleanup))
@@ -280,6 +300,7 @@ impl fmt::Display for Value {
             Self::SchemaCheck(check) => f.write_str(check.name()),
             Self::Cleanup(cleanup) => f.write_str(cleanup.name()),
             Self::Bool(flag) => write!(f, "{flag}"),
+            Self::KeyHash(hash) => f.write_str(hash.name()),
         }
     }
 }

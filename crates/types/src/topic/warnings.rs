@@ -29,13 +29,6 @@ pub fn of_settings(settings: &TopicSettings, sets_only_cleanup: bool) -> Vec<Str
             "tombstone_retention and min_compaction_lag have no effect without cleanup compact".to_owned(),
         );
     }
-    if let Some((window, retention)) = resolved.dedup_window.zip(resolved.retention).filter(|(w, r)| w > r) {
-        let (window, retention) = (duration::format(window), duration::format(retention));
-        found.push(format!(
-            "dedup_window {window} is longer than retention {retention}: a message id is no longer deduplicated after \
-             its record is deleted"
-        ));
-    }
     found.extend(of_local_retention(&resolved));
     found
 }
@@ -62,20 +55,12 @@ fn of_local_retention(settings: &ResolvedSettings) -> Vec<String> {
 }
 
 /// For records with a delivery or expiry time in a topic without a queue group.
-pub fn without_queue_group(topic: &str, delay: Duration, retention: Option<Duration>) -> String {
-    let create = shell::command("queue create", &[topic], &[("-g", Some("GROUP"))]);
-    match retention.filter(|retention| *retention <= delay) {
-        Some(retention) => format!(
-            "the delay of {} is not within the retention of {}, and only a queue group keeps records longer: run \
-             `{create}` before the records expire",
-            duration::format(delay),
-            duration::format(retention)
-        ),
-        None => format!(
-            "delivery and expiry times apply only to queue groups, and none was found for topic {topic}: consumers \
-             read the records immediately; `{create}` creates a queue group"
-        ),
-    }
+pub fn without_queue_group(topic: &str) -> String {
+    format!(
+        "delivery and expiry times apply only to queue groups, and none was found for topic {topic}: consumers read the \
+         records immediately; `{}` creates a queue group",
+        shell::command("queue create", &[topic], &[("-g", Some("GROUP"))])
+    )
 }
 
 /// For a trim of a topic in which a queue group has `unsettled` records.

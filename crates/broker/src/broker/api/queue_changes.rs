@@ -15,7 +15,6 @@ use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Failure, FeatureLevel, GroupId, Permission, Reason, Resource, TopicName, dead_letter};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// The topics of a queue that is deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,7 +44,8 @@ impl Broker {
                 )
             })?;
             self.core.freshen().await?;
-            if !self.core.routes().topics.contains_key(&name) {
+            let existed = self.core.routes().topics.contains_key(&name);
+            if !existed {
                 let validate_only = context.consent.is_dry_run();
                 let new = CreateTopic {
                     name: name.clone(),
@@ -70,6 +70,10 @@ impl Broker {
                 // The topic is new, so it has the retention of its creation.
                 queue.retention = None;
             }
+            // In SQS, the messages of a deleted queue are gone, even if another group has kept its topic.
+            let was_deleted = matches!(context.consent, Consent::Protocol)
+                && self.core.topic_state(&name).is_ok_and(|state| state.request == creation_request(&name));
+            queue.start_after = (was_deleted && existed).then(|| self.core.clock.wall());
             queue.topics.push(name);
         }
         let mut created = self.change_queue_and_topic(context, &queue, true).await?;
@@ -102,6 +106,41 @@ impl Broker {
 }
 
 impl Broker {
+    /// Creates the group of a topic's name as its first worker would, unless the topic has a queue group. Retention would
+    /// otherwise delete the jobs. A request that is denied or misrouted is left for the writer to refuse.
+    #[crate::boxed]
+    pub(super) async fn ensure_queue_of_jobs<'a>(
+        &'a self,
+        context: &'a Context,
+        request: &'a crate::produce::Request,
+    ) -> Result<(), Failure> {
+        let (routes, name) = (self.core.routes(), &request.topic);
+        let may = |(permission, resource): (Permission, Resource<'_>)| {
+            self.core.may(context, permission, &resource)
+        };
+        let Ok((route, placed)) = routes.find(name, request.partition, request.topic_id) else {
+            return Ok(());
+        };
+        let Some(shard) = self.core.shard(placed.shard) else { return Ok(()) };
+        if self.writer.has_queue_group(route, &shard) || !may(topic(Permission::Write, name)) {
+            return Ok(());
+        }
+        match GroupId::new(name.as_str()) {
+            Ok(id) if may(topic(Permission::Read, name)) && may(group(Permission::Read, &id)) => {
+                self.queues.create_implicit(&id, name).await.map_err(|error| Failure {
+                    // The batch was not proposed.
+                    outcome_unknown: false,
+                    ..error.describe()
+                })
+            }
+            _ => {
+                let message =
+                    format!("queue {name} does not exist; create it with `flotilla queue create {name}`");
+                Err(Failure::new(Reason::NotFound, message))
+            }
+        }
+    }
+
     /// Creates the topic of a queue. The request's ID marks it as that queue's, and lets concurrent creations all succeed.
     #[crate::boxed]
     async fn create_queue_topic(
@@ -293,8 +332,8 @@ fn creation_request(name: &TopicName) -> u128 {
 /// Whether a topic is the queue's own, or a dead-letter topic that the cluster has created.
 fn was_created_for(topic: &TopicState, queue: &GroupId) -> bool {
     // Release 0.4 stored no mark. Only the topics of its SQS queues can be recognized, by these settings.
-    let is_from_sqs = topic.config.max_retention_delay == Some(Duration::from_secs(1))
-        && topic.config.max_batch_bytes == Some(flotilla_types::sqs::MESSAGE_MAX_BYTES + (64 << 10));
+    let is_from_sqs = topic.config.max_retention_delay == Some(flotilla_types::sqs::RETENTION_DELAY)
+        && topic.config.max_batch_bytes == Some(flotilla_types::sqs::BATCH_MAX_BYTES);
     let owns_letters = topic
         .groups
         .get(queue)

@@ -43,17 +43,9 @@ impl Broker {
     }
 
     async fn delay_warnings(&self, name: &TopicName, records: &[NewRecord]) -> Vec<String> {
-        let now = self.core.clock.wall();
-        let latest =
-            records.iter().filter_map(|record| record.deliver_at.or(record.expire_at.and(Some(now)))).max();
-        match latest.zip(self.core.routes().topics.get(name)) {
-            Some((latest, topic)) if !self.has_queue_group(name, None).await => {
-                let delay =
-                    Duration::from_secs(latest.saturating_sub(now).max(0).unsigned_abs().div_ceil(1000));
-                vec![without_queue_group(name.as_str(), delay, topic.resolved.retention)]
-            }
-            _ => Vec::new(),
-        }
+        let has_times = records.iter().any(|record| record.deliver_at.or(record.expire_at).is_some());
+        let is_ignored = has_times && !self.has_queue_group(name, None).await;
+        Vec::from_iter(is_ignored.then(|| without_queue_group(name.as_str())))
     }
 
     /// The warnings about a pull. Call it first, because a pull creates its group.

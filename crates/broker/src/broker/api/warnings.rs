@@ -12,7 +12,7 @@ use crate::queue::ListedQueue;
 use crate::queue::admin::warnings::{Facts, warnings};
 use flotilla_filter::Filter;
 use flotilla_types::topic::warnings as text;
-use flotilla_types::{FeatureLevel, Permission, Resource, TopicName, dead_letter, duration};
+use flotilla_types::{Permission, TopicName, dead_letter, duration};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -41,12 +41,7 @@ impl Broker {
     ) -> Vec<String> {
         let sets_only_cleanup =
             update.is_some_and(|update| update.lists("config.cleanup") && update.config.retention.is_none());
-        let mut settings = topic.config.clone();
-        if self.has_level(FeatureLevel::V0_2) {
-            // Message ids outlive their records, so the retention does not shorten the window.
-            settings.dedup_window = None;
-        }
-        let mut found = text::of_settings(&settings, sets_only_cleanup);
+        let mut found = text::of_settings(&topic.config, sets_only_cleanup);
         if topic.replication_factor == 2 && update.is_none_or(|update| update.lists("replication_factor")) {
             found.push(text::TWO_REPLICAS.to_owned());
         }
@@ -106,17 +101,12 @@ impl Broker {
         if usage.trim {
             found.extend(bounded("unsettled records", self.unsettled_warnings(context, name)).await);
         }
-        if let Some((delay, route)) = usage.deliver_after.zip(Facts::of(&self.core.routes(), name)) {
-            let is_visible =
-                self.core.may(context, Permission::DescribeConfigs, &Resource::topic(name.as_str()));
-            let retention = route.resolved.retention.filter(|_| is_visible);
+        if usage.deliver_after.is_some() && self.core.routes().topics.contains_key(name) {
             let check = async {
                 // A producer usually may not describe the groups, and the warning names none.
                 let groups = self.queue_groups_for(&Context::administrator(), name).await?;
                 let has_group = groups.iter().any(|group| group.topics.contains(name));
-                Ok(Vec::from_iter(
-                    (!has_group).then(|| text::without_queue_group(name.as_str(), delay, retention)),
-                ))
+                Ok(Vec::from_iter((!has_group).then(|| text::without_queue_group(name.as_str()))))
             };
             found.extend(bounded("a queue group that applies delivery and expiry times", check).await);
         }

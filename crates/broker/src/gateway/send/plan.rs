@@ -52,11 +52,12 @@ impl<'a> Plan<'a> {
         let max_record_bytes = gateway.writer.max_record_bytes(topic);
         let (mut keyless, mut ids, mut open_bytes) = (None, HashMap::new(), BTreeMap::new());
         for (index, record) in records.iter().enumerate() {
-            let partition =
-                match record.partition.or_else(|| record.hashed_partition(topic.partitions.len() as u32)) {
-                    Some(partition) => check_partition(topic, partition)?,
-                    None => *keyless.get_or_insert_with(|| gateway.any_partition(topic)),
-                };
+            let partition = match record.partition.or_else(|| {
+                record.hashed_partition(topic.resolved.partitioner, topic.partitions.len() as u32)
+            }) {
+                Some(partition) => check_partition(topic, partition)?,
+                None => *keyless.get_or_insert_with(|| gateway.any_partition(topic)),
+            };
             let bytes = plan.encode(index, trace, max_bytes, max_record_bytes)?;
             match record.message_id.as_deref().map(|id| ids.entry((partition, id))) {
                 Some(Entry::Occupied(first)) => {

@@ -207,7 +207,8 @@ async fn a_delay_without_a_queue_group_and_a_new_group_cause_warnings() {
 #[tokio::test(start_paused = true)]
 async fn baggage_is_stored_unless_it_is_disabled_or_reported() {
     let caller = crate::Context { propagated: Some([("baggage", "a".repeat(900))].into()), ..context() };
-    let cluster = start(1).await;
+    let cluster = Cluster::start(3, |config| config.store_baggage = true).await;
+    add_topic(&cluster, CreateTopic { partition_count: 1, replication_factor: 3, ..create("orders") }).await;
     for (records, is_enabled, expected) in
         [(9000, true, [1, 0]), (10_000, true, [0, 1]), (10_000, false, [0, 0])]
     {

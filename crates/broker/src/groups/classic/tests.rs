@@ -34,7 +34,9 @@ fn topic() -> TopicName {
 }
 
 async fn start_node() -> Node {
-    let node = Node::start(config()).await;
+    let mut config = config();
+    config.groups.offsets_expiry = Duration::from_secs(7 * 24 * 3600);
+    let node = Node::start(config).await;
     node.enable_kafka().await;
     for name in ["orders", "other"] {
         node.topic(name, 2, TopicSettings::default()).await;

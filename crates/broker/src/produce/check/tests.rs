@@ -9,6 +9,7 @@ use std::time::Duration;
 fn request(body: Vec<u8>, record_count: u32, compression: Compression) -> Request {
     let header = BatchHeader { compression, ..BatchHeader::new(record_count) };
     Request {
+        has_jobs: false,
         topic: TopicName::new("t").unwrap(),
         partition: PartitionId(0),
         topic_id: None,

@@ -26,6 +26,8 @@ pub struct QueueGroup {
     pub policy: Policy,
     /// Its optional settings.
     pub settings: Settings,
+    /// Unlike `partitions`, they are also set by a dry run.
+    pub topics: BTreeSet<TopicName>,
     /// How it stands in the partitions of its topics.
     pub partitions: Vec<PartitionStats>,
     /// Its settings and those of its topics that contradict each other.
@@ -78,20 +80,27 @@ pub struct QueueChange {
     pub sqs_attributes: Vec<(String, String)>,
     /// The retention of the topic that has the queue's name.
     pub retention: Option<Retention>,
+    /// The time until which the group skips the records of the topics that are new to it.
+    pub start_after: Option<TimestampMs>,
 }
 
 impl QueueChange {
     /// Changes nothing.
     pub fn new(group: GroupId) -> Self {
         let (topics, policy, fields, settings, sqs_attributes, retention) = Default::default();
-        Self { group, topics, policy, fields, settings, sqs_attributes, retention }
+        Self { group, topics, policy, fields, settings, sqs_attributes, retention, start_after: None }
     }
 
     fn edit(&self, creates: bool) -> Edit {
-        let Self { topics, policy, fields, settings, sqs_attributes, .. } = self.clone();
+        let Self { topics, policy, fields, mut settings, sqs_attributes, start_after, .. } = self.clone();
+        // The filter of a worker that has created the group would skip jobs that the declared queue expects.
+        if creates && !settings.iter().any(|setting| matches!(setting, Setting::Filter(_))) {
+            settings.push(Setting::Filter(None));
+        }
         Edit {
             initial: creates.then(Definition::default),
             must_be_undeclared: creates,
+            start_after,
             topics,
             policy: Some(policy),
             fields: Some(fields),
@@ -145,11 +154,12 @@ impl QueueManager {
             Some(record.definition)
         };
         let Some(Definition { policy, settings, .. }) = definition else { return Ok(None) };
-        let topics: BTreeSet<&TopicName> = partitions.iter().map(|partition| &partition.topic).collect();
-        let mut warnings = warnings(&self.core, None, group, &policy, &settings, topics);
+        let topics: BTreeSet<TopicName> =
+            partitions.iter().map(|partition| partition.topic.clone()).collect();
+        let mut warnings = warnings(&self.core, None, group, &policy, &settings, &topics);
         warnings.extend(of_divergence(group, &partitions));
         warnings.retain(|of| self.may(context, Permission::Describe, &Resource::topic(of.topic.as_str())));
-        Ok(Some(QueueGroup { group: group.clone(), policy, settings, partitions, warnings }))
+        Ok(Some(QueueGroup { group: group.clone(), policy, settings, topics, partitions, warnings }))
     }
 
     pub async fn update_queue_group(
@@ -177,6 +187,14 @@ impl QueueManager {
         creates: bool,
     ) -> Result<QueueGroup, Error> {
         self.change_existing(context, &change.group, &change.edit(creates)).await
+    }
+
+    /// Creates a group with the default policy, which a later declaration replaces. Its partitions get it before retention runs.
+    pub async fn create_implicit(&self, group: &GroupId, topic: &TopicName) -> Result<(), Error> {
+        let edit =
+            Edit { initial: Some(Definition::default()), topics: vec![topic.clone()], ..Edit::default() };
+        self.edit_group(&Context::internal(), group, &edit).await?;
+        Ok(self.freshen().await?)
     }
 
     /// Checks the creation of a queue whose topic does not exist yet, and returns the group that it would have.
@@ -252,10 +270,12 @@ impl QueueManager {
             let mut warnings = warnings(&self.core, None, group, &policy, &settings, &topics);
             warnings
                 .retain(|of| self.may(context, Permission::Describe, &Resource::topic(of.topic.as_str())));
+            topics.retain(|topic| self.may(context, Permission::Describe, &Resource::topic(topic.as_str())));
             return Ok(Some(QueueGroup {
                 group: group.clone(),
                 policy,
                 settings,
+                topics,
                 partitions: Vec::new(),
                 warnings,
             }));

@@ -2,6 +2,7 @@
 
 mod change;
 mod excluded;
+mod expire;
 mod list;
 mod parked;
 mod selection;
@@ -9,6 +10,7 @@ mod state;
 
 pub use change::Cancelled;
 pub(crate) use change::ChangeJobs;
+pub(crate) use expire::ExpiryCursor;
 pub(crate) use list::FindJobs;
 pub use selection::JobSelector;
 pub use state::{Job, JobState};

@@ -14,6 +14,7 @@ use crate::queue::types::names::letters_group;
 use crate::queue::{Error, QueueManager, admin::stats};
 use flotilla_types::ShardId;
 use flotilla_types::error::Describe;
+use flotilla_types::topic::DEFAULT_DEDUP_WINDOW;
 use flotilla_types::{FeatureLevel, GroupId, NodeId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,6 +46,7 @@ impl QueueManager {
         if let Some(after) = update.new_partition_count() {
             self.check_growth(&update.name, after).await?;
         }
+        self.check_key_changes(&update).await?;
         self.admin.update_topic(context, update, assignment).await
     }
 
@@ -73,8 +75,11 @@ impl QueueManager {
         after: u32,
     ) -> Result<(), admin::Error> {
         let (routes, mut remaining) = (self.routes(), Duration::ZERO);
-        // The controller refuses a topic with its own window.
-        let Some(route) = routes.topics.get(topic).filter(|route| route.resolved.dedup_window.is_none())
+        // The controller refuses a topic with a longer window.
+        let Some(route) = routes
+            .topics
+            .get(topic)
+            .filter(|route| route.resolved.dedup_window <= Some(DEFAULT_DEDUP_WINDOW))
         else {
             return Ok(());
         };

@@ -4,16 +4,19 @@
 
 use crate::core::{DropCause, ForcedTrim, SaveDeadLetters, of_queues};
 use crate::queue::QueueManager;
-use crate::queue::dead_letters::format;
+use crate::queue::dead_letters::format::{self, DeadLetter};
+use crate::queue::dead_letters::inherit::{Facts, withheld};
 use crate::queue::dead_letters::owner::owning_queue;
 use crate::queue::partition::read_queue;
 use crate::queue::types::error::Error;
-use crate::queue::types::names::letters_group;
+use crate::queue::types::names::{letters_group, topic_of};
+use crate::routes::TopicRoute;
 use flotilla_machine::queue::{Cause, End, Queue, Settlement};
 use flotilla_raft::Shard;
 use flotilla_types::{Offset, TimestampMs};
 use futures::future::BoxFuture;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Longest time that a trim waits for dead letters to be stored.
@@ -80,6 +83,41 @@ impl QueueManager {
         let log_start = first(Queue::logged_from);
         log_start > first(Queue::retained_from).max(shard.progress().log_start)
             && self.propose_keeping_jobs(shard, log_start, now)
+    }
+
+    /// The first record that must stay because its dead letter has no copy, or may get none. `None` if the groups' dead-letter
+    /// topics store copies.
+    #[crate::boxed]
+    pub(crate) async fn first_referenced<'a>(
+        &'a self,
+        topic: &'a TopicRoute,
+        shard: &'a Shard,
+    ) -> Option<Offset> {
+        let routes = self.routes();
+        let (source, (_, partition, _)) = (Facts::of(&routes, &topic.name)?, routes.of_shard(shard.id())?);
+        // A job that dies during the search is not below the start of its group.
+        let groups = of_queues(shard, |queue| {
+            (queue.policy().copy_value && queue.dead_letters() > 0)
+                .then(|| (queue.policy().clone(), queue.start()))
+        });
+        let first = AtomicU64::new(u64::MAX);
+        for (group, (policy, start)) in groups {
+            let name = topic_of(&policy, &topic.name, &group);
+            if withheld(&routes, (&source, &group), &name, Facts::of(&routes, &name)).is_none() {
+                continue;
+            }
+            first.fetch_min(start.get(), Ordering::Relaxed);
+            let visit = |letter: &DeadLetter| {
+                if !letter.is_copy && (letter.topic_id, letter.partition) == (topic.id, partition) {
+                    first.fetch_min(letter.offset.get(), Ordering::Relaxed);
+                }
+                false
+            };
+            if self.has_letters(&name, &visit).await.is_err() {
+                return Some(Offset(0));
+            }
+        }
+        Some(Offset(first.into_inner())).filter(|first| first.get() < u64::MAX)
     }
 
     /// Finds the groups that keep expired records although no job has been due for as long as the retention.

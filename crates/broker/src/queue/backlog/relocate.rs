@@ -60,10 +60,15 @@ impl QueuePartition {
             return Ok(running.filter(|_| !has_voids));
         }
         let routes = self.env.core.routes();
-        let Some(settings) = routes.topics.get(&self.place.topic).map(|topic| &topic.resolved) else {
+        let Some(settings) = routes
+            .topics
+            .get(&self.place.topic)
+            .map(|topic| self.env.core.partition_limits(topic, &self.shard).settings)
+        else {
             return Ok(None);
         };
-        let expired = self.env.core.expired.lock().get(&self.id()).copied().filter(|_| passes_jobs(settings));
+        let expired =
+            self.env.core.expired.lock().get(&self.id()).copied().filter(|_| passes_jobs(&settings));
         let is_tiered = settings.local_retention.is_some();
         // The records from the cursor on have not been read, so they stay in the log anyway.
         let cursor = Some(self.table.lock().cursor()).filter(|_| self.env.clock.monotonic() >= copy_after);

@@ -126,10 +126,17 @@ impl QueueManager {
         rules: Option<Rules>,
     ) -> Result<(), Error> {
         let archive = (!source.resolved.archive).then_some(false);
+        let is_awaiting = self.read_controller(|state| {
+            state
+                .topics()
+                .get(&source.name)
+                .is_some_and(|topic| state.awaiting_replicas().contains(&topic.id))
+        })?;
         let create = CreateTopic {
             name: name.clone(),
             partition_count: 1,
-            replication_factor: source.replicas as u32,
+            // With 0, it gets further replicas together with its source.
+            replication_factor: if is_awaiting { 0 } else { source.replicas as u32 },
             // Dead letters are kept until an operator replays or purges them.
             config: TopicSettings {
                 retention: Some(Retention::Unlimited),

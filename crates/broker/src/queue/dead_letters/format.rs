@@ -5,7 +5,7 @@ use crate::forward::as_text;
 use crate::queue::types::batch::LogRecord;
 use crate::queue::types::stack;
 use bytes::Bytes;
-use flotilla_filter::key_hash::partition_for;
+use flotilla_filter::key_hash::partition_with;
 use flotilla_machine::queue::{Cause, Record};
 use flotilla_types::trace::{CORRELATION_ID, Carried, TRACEPARENT, correlation_of};
 use flotilla_types::{GroupId, LogIndex, Offset, PartitionId, TimestampMs, TopicId, TopicName, record};
@@ -130,8 +130,8 @@ pub(super) struct Source<'a> {
     pub partition: PartitionId,
     pub offset: Offset,
     pub group: &'a GroupId,
-    /// The topic's number of partitions, if the group orders by key.
-    pub partitions: Option<u32>,
+    /// The topic's hash and number of partitions, if the group orders by key.
+    pub partitions: Option<(flotilla_types::topic::KeyHash, u32)>,
 }
 
 impl Source<'_> {
@@ -181,8 +181,8 @@ pub(super) fn write(
     add(header::TOPIC, source.topic.to_string());
     add(header::TOPIC_ID, source.topic_id.to_wire());
     add(header::PARTITION, source.partition.to_string());
-    if let Some((key, partitions)) = parts.and_then(|parts| parts.key).zip(source.partitions)
-        && partition_for(key, partitions) == source.partition
+    if let Some((key, (hash, partitions))) = parts.and_then(|parts| parts.key).zip(source.partitions)
+        && partition_with(hash, key, partitions) == source.partition
     {
         add(header::PARTITIONS, partitions.to_string());
     }

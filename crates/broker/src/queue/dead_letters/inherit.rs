@@ -35,13 +35,10 @@ impl Facts {
     pub fn of(routes: &Routes, name: &TopicName) -> Option<Self> {
         let topic = routes.topics.get(name)?;
         let (partitions, replicas) = (topic.partitions.len(), topic.partitions.first()?.replicas.len());
-        Some(Self {
-            name: name.clone(),
-            resolved: topic.resolved,
-            labels: topic.labels.clone(),
-            partitions,
-            replicas,
-        })
+        // A cluster-wide size limit waits for queue groups.
+        let mut resolved = topic.resolved;
+        resolved.retention_bytes = resolved.retention_bytes.and(topic.config.retention_bytes);
+        Some(Self { name: name.clone(), resolved, labels: topic.labels.clone(), partitions, replicas })
     }
 }
 

@@ -14,6 +14,7 @@ use crate::queue::types::names::letters_group;
 use crate::queue::types::stack;
 use crate::telemetry::metrics::CauseLabel;
 use flotilla_machine::queue::{Record, Settlement};
+use flotilla_types::topic::KeyHash;
 use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, correlation_of};
 use flotilla_types::{FeatureLevel, Offset, limits, record};
 use std::sync::Arc;
@@ -96,8 +97,11 @@ impl QueueManager {
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
         let max_bytes =
             if self.has_level(FeatureLevel::V0_2) { limits::BODY_MAX_BYTES } else { limits::BATCH_MAX_BYTES };
-        let partitions =
-            self.routes().topics.get(&queue.place.topic).map(|topic| topic.partitions.len() as u32);
+        let partitions = self
+            .routes()
+            .topics
+            .get(&queue.place.topic)
+            .map(|topic| (topic.resolved.partitioner, topic.partitions.len() as u32));
         let partitions = partitions.filter(|_| policy.order_by_key);
         for (offset, state) in &dead {
             // The next record would be read and copied only to be left out.
@@ -134,7 +138,7 @@ impl QueueManager {
 }
 
 impl QueuePartition {
-    fn source(&self, offset: Offset, partitions: Option<u32>) -> Source<'_> {
+    fn source(&self, offset: Offset, partitions: Option<(KeyHash, u32)>) -> Source<'_> {
         let TopicPartition { topic, topic_id, partition } = &self.place;
         Source { topic, topic_id: *topic_id, partition: *partition, offset, group: &self.group, partitions }
     }

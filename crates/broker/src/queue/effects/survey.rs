@@ -5,6 +5,7 @@ use crate::core::basis::TopicState;
 use crate::core::{of_queues, skipped_offsets};
 use crate::expiry::{self, Limits};
 use crate::forward::{Wire, declare_request};
+use crate::produce::keys::KeyPlacement;
 use crate::queue::QueueManager;
 use crate::queue::dead_letters::owner::owning_queue;
 use crate::queue::partition::read_queue;
@@ -14,7 +15,7 @@ use crate::queue::types::run::Run;
 use flotilla_machine::queue::Queue;
 use flotilla_raft::Shard;
 use flotilla_types::effect::Count;
-use flotilla_types::{GroupId, NodeId, Offset, PartitionId, ShardId, dead_letter};
+use flotilla_types::{GroupId, NodeId, Offset, PartitionId, ShardId, dead_letter, record};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of partitions in one request, and of index reads in one partition.
 const PARTITIONS_MAX: usize = 256;
 const INDEX_READS_MAX: usize = 4;
+const MISPLACED_READ_BYTES: usize = 1 << 20;
 
 /// What a change removes from a partition.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,6 +42,8 @@ pub(crate) enum Cut {
     Skip { group: GroupId, before: Option<Offset> },
     /// The jobs of one group that this filter excludes.
     Filter { group: GroupId, filter: String },
+    /// Removes nothing, and finds the records whose keys belong to other partitions, from the start of this group on.
+    Misplaced { group: GroupId, placement: KeyPlacement },
 }
 
 /// The result of one partition. It omits the groups that lose nothing.
@@ -208,6 +212,10 @@ impl QueueManager {
                 }
             }
             Cut::Skip { group, before } => ranges.push((group, (zero, before.unwrap_or(end).min(end)))),
+            Cut::Misplaced { group, placement } => {
+                let from = read_queue(&shard, &group, Queue::start).map_or(start, |first| first.max(start));
+                losses.records = self.count_misplaced(&shard, from, placement).await?;
+            }
             Cut::Filter { group, filter } => {
                 let count = self.count_excluded(id, &group, filter).await?;
                 losses.jobs.push((group, count));
@@ -219,6 +227,23 @@ impl QueueManager {
         }
         losses.jobs.retain(|(_, count)| count.number() != Some(0));
         Ok(losses)
+    }
+
+    /// Reads only the oldest records, which are the ones that added partitions have displaced.
+    async fn count_misplaced(
+        &self,
+        shard: &Arc<Shard>,
+        from: Offset,
+        placement: KeyPlacement,
+    ) -> Result<Count, Error> {
+        let (batches, _) = self.log.read_records(shard, from, MISPLACED_READ_BYTES).await?;
+        let is_misplaced = |record: &[u8]| {
+            record::find_key(record)
+                .is_ok_and(|key| key.is_some_and(|key| placement.other_partition(key).is_some()))
+        };
+        let records =
+            batches.iter().flat_map(|batch| batch.offsets(from).filter_map(|offset| batch.record(offset)));
+        Ok(Count::Exact(records.filter(|record| is_misplaced(record)).count() as u64))
     }
 
     async fn count_records(&self, shard: &Shard, (from, to): Run) -> Count {

@@ -11,7 +11,7 @@ use crate::forward::RequestError;
 use crate::groups::FetchOffsets;
 use crate::queue::QueueManager;
 use crate::queue::types::names::topic_of;
-use flotilla_machine::queue::Definition;
+use flotilla_machine::queue::{Definition, Settings};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::effect::{Count, EffectKind};
 use flotilla_types::error::Describe;
@@ -275,7 +275,7 @@ impl QueueManager {
             if found.unwrap_or(true) {
                 let (is_visible, queue) = self.describe_reader(context, "queue", group, topic);
                 let message = format!("delete records to which the dead letters of {queue} may refer");
-                let reach = reach_of_reader(settings.holds_retention(), group, own);
+                let reach = reach_of_reader(is_protected(settings), group, own);
                 let effect = in_topic(EffectKind::Protection, group.as_str(), topic, reach, message);
                 effects.push(effect.visible_if(is_visible));
             }
@@ -293,16 +293,20 @@ impl QueueManager {
     ) -> Vec<Planned> {
         let jobs = losses.jobs.iter().filter_map(|(group, count)| {
             let holds =
-                topic.groups.get(group).is_none_or(|record| record.definition.settings.holds_retention());
+                topic.groups.get(group).is_none_or(|record| is_protected(&record.definition.settings));
             self.jobs_effect(context, (group, topic), *count, reach_of_reader(holds, group, own))
         });
         jobs.chain(letters_effect(topic, losses.dead_letters, Reach::Foreign)).collect()
     }
 }
 
-/// Kafka's share groups do not hold retention, and expect their records to be deleted.
-fn reach_of_reader(holds_retention: bool, group: &GroupId, own: Ownership<'_>) -> Reach {
-    if holds_retention && Some(group) != own { Reach::Foreign } else { Reach::Implied }
+/// Whether a group's jobs are safe from Kafka and SQS. Kafka's calls have always deleted those of its own share groups.
+fn is_protected(settings: &Settings) -> bool {
+    settings.holds_retention() && settings.close_uses_attempt.is_none()
+}
+
+fn reach_of_reader(is_protected: bool, group: &GroupId, own: Ownership<'_>) -> Reach {
+    if is_protected && Some(group) != own { Reach::Foreign } else { Reach::Implied }
 }
 
 /// A call that gets no effects needs the leaders only if something besides the records could be affected.

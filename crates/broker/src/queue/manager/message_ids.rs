@@ -26,12 +26,13 @@ impl QueueManager {
         topic: &TopicRoute,
         records: &[NewRecord],
     ) -> Result<BTreeMap<usize, (PartitionId, Offset)>, Error> {
-        let mut candidates = BTreeMap::<PartitionId, BTreeSet<usize>>::new();
+        let (mut candidates, hash) =
+            (BTreeMap::<PartitionId, BTreeSet<usize>>::new(), topic.resolved.partitioner);
         for (count, _) in topic.earlier_counts.iter().filter(|(_, until)| *until > self.clock.wall()) {
             for (index, record) in records.iter().enumerate() {
                 let is_hashed = record.message_id.is_some() && record.partition.is_none();
-                if let Some(earlier) = record.hashed_partition(*count).filter(|_| is_hashed)
-                    && Some(earlier) != record.hashed_partition(topic.partitions.len() as u32)
+                if let Some(earlier) = record.hashed_partition(hash, *count).filter(|_| is_hashed)
+                    && Some(earlier) != record.hashed_partition(hash, topic.partitions.len() as u32)
                 {
                     candidates.entry(earlier).or_default().insert(index);
                 }

@@ -159,6 +159,13 @@ impl QueueManager {
             }
             self.apply_edit(context, group, edit, &mut record)?;
             let sources = self.check_letter_queue(group, (&old, &record), edit.planned_topic.as_ref())?;
+            if record.definition.policy.order_by_key && edit.start_after.is_none() {
+                let checked =
+                    if old.definition.policy.order_by_key { self.topics_of(&old) } else { BTreeSet::new() };
+                for topic in self.topics_of(&record).difference(&checked) {
+                    self.check_stored_keys(group, topic, None).await.map_err(Error::remote)?;
+                }
+            }
             let mut bases = Vec::new();
             if !is_new && edit.declares() {
                 let named = edit.fields.as_deref().unwrap_or_default();

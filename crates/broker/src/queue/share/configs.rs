@@ -17,7 +17,7 @@ use crate::queue::{QueueManager, check_group};
 use flotilla_machine::controller::{Command, GroupRecord};
 use flotilla_machine::queue::{Definition, Refusal, Setting, Settings};
 use flotilla_raft::Shard;
-use flotilla_types::{FeatureLevel, GroupId, Offset, TimestampMs};
+use flotilla_types::{FeatureLevel, GroupId, Offset, TimestampMs, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use table::{DEAD_LETTER_TOPIC, FIELDS, OFFSET_RESET, OFFSET_RESETS, STORED, Stored};
@@ -143,7 +143,7 @@ impl QueueManager {
         merged.retain(|name, _| !values.contains_key(name));
         merged.extend(values.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))));
         // The configs must also be valid for the next group of this name.
-        if !apply(defaults(self), &merged)?.settings.is_empty() {
+        if !apply(defaults(self, []), &merged)?.settings.is_empty() {
             self.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
         }
         if !record.topics.is_empty() {
@@ -217,27 +217,29 @@ pub(super) async fn stored(core: &Core, group: &GroupId) -> Result<Values, Error
     Ok(core.read_controller(|state| state.group_configs().get(group).cloned().unwrap_or_default())?)
 }
 
-/// The definition of a group that a Kafka client creates. Kafka's defaults require feature level 16.
-pub(super) fn defaults(core: &Core) -> Definition {
-    if core.routes().level >= FeatureLevel::V0_3 { kafka_defaults() } else { Definition::default() }
-}
-
-/// As in Kafka, the group has no effect on its topics, and no backoff.
-fn kafka_defaults() -> Definition {
+/// The definition with which a Kafka client creates a group of these topics. It requires feature level 16.
+pub(super) fn defaults<'a>(
+    queues: &QueueManager,
+    topics: impl IntoIterator<Item = &'a TopicName>,
+) -> Definition {
     let mut definition = Definition::default();
-    definition.policy.backoff.initial_ms = 0;
-    definition.settings.hold_retention = Some(false);
-    definition.settings.dead_letters = Some(false);
-    definition.settings.close_uses_attempt = Some(true);
+    if queues.routes().level >= FeatureLevel::V0_3 {
+        // As in Kafka.
+        definition.policy.backoff.initial_ms = 0;
+        definition.settings.close_uses_attempt = Some(true);
+        // Compaction removes records whether or not they are settled.
+        let is_compacted = topics.into_iter().any(|topic| queues.check_uncompacted(topic).is_err());
+        definition.settings.hold_retention = is_compacted.then_some(false);
+    }
     definition
 }
 
-/// A group keeps the defaults with which it was created, so deleting a config does not take its retention or dead letters.
-fn defaults_for(core: &Core, record: &GroupRecord) -> Definition {
-    match record.definition.settings.close_uses_attempt {
-        _ if record.topics.is_empty() => defaults(core),
-        Some(_) => kafka_defaults(),
-        None => Definition::default(),
+/// A native group keeps its own defaults when a config is deleted.
+fn defaults_for(queues: &QueueManager, record: &GroupRecord) -> Definition {
+    if record.topics.is_empty() || record.definition.settings.close_uses_attempt.is_some() {
+        defaults(queues, &queues.topics_of(record))
+    } else {
+        Definition::default()
     }
 }
 

@@ -11,7 +11,7 @@ use maud::{Markup, html};
 const OPTIONS: [(&str, &str, &str); 4] = [
     ("deliver_after", "Deliver after", "Delay for queue workers, such as 5m"),
     ("expire_after", "Expire after", "Queues dead-letter the record if it is not delivered in this time"),
-    ("message_id", "Message ID", "Deduplicates records if the topic has a dedup_window"),
+    ("message_id", "Message ID", "Deduplicates records within the topic's dedup_window"),
     ("schema_id", "Schema ID", "For a value that is already encoded"),
 ];
 

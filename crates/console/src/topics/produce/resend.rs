@@ -9,7 +9,7 @@ use crate::topics::escapes;
 use crate::url::Url;
 use flotilla_broker::browse::{Converter, Record};
 use flotilla_broker::routes::TopicRoute;
-use flotilla_filter::{ROUTING_KEY, key_hash};
+use flotilla_filter::ROUTING_KEY;
 use flotilla_types::limits::RECORD_MAX_BYTES;
 use flotilla_types::trace::{TRACEPARENT, TRACESTATE};
 use flotilla_types::{Offset, PartitionId, TopicName};
@@ -65,8 +65,7 @@ impl Source {
         }
         copy_headers(&record, &mut params);
         // If the key selected the partition, an edited key selects it too.
-        let by_key =
-            record.key.as_deref().map(|key| key_hash::partition_for(key, topic.partitions.len() as u32));
+        let by_key = record.key.as_deref().map(|key| topic.partition_of(key));
         if by_key != Some(self.partition) {
             params.set("to_partition", self.partition);
         }

@@ -110,6 +110,20 @@ impl Queue {
         self.residents.insert(offset, Resident { fields: job.fields, copy: job.copy });
     }
 
+    /// Cancels open jobs, and counts them as dropped. That includes the leased ones, whose delivery is their last.
+    pub(in crate::queue) fn drop_expired(
+        &mut self,
+        step: &Step<'_>,
+        ranges: &[(Offset, Offset)],
+        touched: &mut Touched,
+    ) -> Outcome {
+        let records =
+            ranges.iter().map(|(from, to)| self.open_between(*from, step.next_offset.min(*to))).sum();
+        self.cancel(step, ranges, touched);
+        self.add_dropped(records, touched);
+        Outcome::Skipped { records }
+    }
+
     fn add_dropped(&mut self, jobs: u64, touched: &mut Touched) {
         self.dropped = self.dropped.saturating_add(jobs);
         touched.dropped |= jobs > 0;
@@ -141,9 +155,15 @@ impl Queue {
     }
 
     /// Precedes a move of the log start from `log_start` to `end` that keeps the jobs with a copy.
-    pub(in crate::queue) fn pass_below(&mut self, (log_start, end): (Offset, Offset), touched: &mut Touched) {
+    pub(in crate::queue) fn pass_below(
+        &mut self,
+        (log_start, end): (Offset, Offset),
+        is_counted: bool,
+        touched: &mut Touched,
+    ) {
         if !self.settings.holds_retention() {
-            self.delete_below(end, VoidCause::Trimmed, touched);
+            self.add_dropped(if is_counted { self.open(end) } else { 0 }, touched);
+            self.delete_below(end, if is_counted { VoidCause::Dropped } else { VoidCause::Trimmed }, touched);
         } else if self.start() < end && self.parking.head.trimmed_to.is_none() {
             (self.parking.head.trimmed_to, touched.parking.head) = (Some(log_start), true);
         }

@@ -200,8 +200,8 @@ async fn a_schema_encodes_and_decodes_json() {
         copy["decoded"]["n"] = number;
         let (status, body) = rest(&dev.node, &send(&copy.to_string()), &[]).await;
         assert_eq!(
-            (status, body["warnings"].to_string().contains("decoded differs")),
-            (200, expected),
+            (status, body["error"].to_string().contains("decoded differs")),
+            (if expected { 400 } else { 200 }, expected),
             "{body}"
         );
     }

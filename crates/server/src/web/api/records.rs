@@ -1,7 +1,7 @@
 //! Sends and reads the records of a topic.
 
 use super::error::{failed, invalid, to_json};
-use super::json::{parse, without_mark};
+use super::json::{decode, parse};
 use super::parameters::{self, Parameters};
 use crate::web::error::Error;
 use bytes::Bytes;
@@ -48,19 +48,18 @@ pub(super) async fn send(
     let is_raw = parameters.flag("raw")?;
     let parsed = parse_records(&body, has_schema && !is_raw, broker.cluster_time())?;
     drop(body);
-    let (records, ignored) = if !is_raw && parsed.iter().any(|(_, document)| document.is_some()) {
+    let records = if !is_raw && parsed.iter().any(|(_, document)| document.is_some()) {
         broker
             .with_converter(context, &topic, move |converter| encode(converter, parsed))
             .await
             .map_err(failed)??
     } else {
-        (parsed.into_iter().map(|(record, _)| record).collect(), None)
+        parsed.into_iter().map(|(record, _)| record).collect()
     };
     let sent = broker.send_records(context, &topic, &records).await.map_err(failed)?;
     let results: Vec<_> =
         sent.iter().map(|sent| json!({"partition": sent.partition, "offset": sent.offset, "duplicate": sent.is_duplicate})).collect();
-    let mut warnings = broker.send_warnings(context, &topic, &records).await;
-    warnings.extend(ignored);
+    let warnings = broker.send_warnings(context, &topic, &records).await;
     let warnings = warnings_field(&warnings);
     Ok(format!("{{\"results\":{}{warnings}}}\n", Value::from(results)))
 }
@@ -75,8 +74,8 @@ fn parse_records(body: &[u8], encodes: bool, now: TimestampMs) -> Result<Vec<Par
     if !(1..=limit).contains(&count) {
         return Err(invalid(format!("the request has {count} records, expected 1 to {limit}")));
     }
-    let items =
-        input::items(without_mark(body), "records").ok_or_else(|| invalid("the body is not UTF-8"))?;
+    let text = decode(body)?;
+    let items = input::items(text.as_bytes(), "records").ok_or_else(|| invalid("records is not an array"))?;
     let parse = |(index, item)| {
         parse_record(item, encodes, now).map_err(|why| invalid(format!("record {index}: {why}")))
     };
@@ -115,9 +114,9 @@ fn parse_record(item: &[u8], encodes: bool, now: TimestampMs) -> Result<Parsed, 
     ))
 }
 
-/// Returns the records, and a warning about the first one whose `decoded` is ignored.
-fn encode(converter: &Converter, parsed: Vec<Parsed>) -> Result<(Vec<NewRecord>, Option<String>), Error> {
-    let (mut records, mut warning) = (Vec::with_capacity(parsed.len()), None);
+/// Refuses a copy whose value does not decode to its `decoded`.
+fn encode(converter: &Converter, parsed: Vec<Parsed>) -> Result<Vec<NewRecord>, Error> {
+    let mut records = Vec::with_capacity(parsed.len());
     for (index, (mut record, document)) in parsed.into_iter().enumerate() {
         match document {
             Some(Document::ToEncode(json)) => {
@@ -126,15 +125,16 @@ fn encode(converter: &Converter, parsed: Vec<Parsed>) -> Result<(Vec<NewRecord>,
                 }
             }
             Some(Document::ToCompare(json)) if super::decoded::differs(converter, &record, &json) => {
-                let problem = format!("record {index}: decoded differs from value");
-                let remedy = "to store it, send it as the value of a record without offset, schema_id and value_encoding";
-                warning.get_or_insert_with(|| format!("{problem} and was ignored; {remedy}"));
+                return Err(invalid(format!(
+                    "record {index}: decoded differs from value; send it as the value of a record without offset, \
+                     schema_id and value_encoding, or keep the value with raw=true"
+                )));
             }
             _ => {}
         }
         records.push(record);
     }
-    Ok((records, warning))
+    Ok(records)
 }
 
 pub(super) async fn read(

@@ -8,20 +8,15 @@ use super::tags;
 use flotilla_broker::groups::{Seek, SeekTo};
 use flotilla_broker::queue::{CreateQueue, Depth, PolicyField, QueueChange};
 use flotilla_types::error::Describe;
-use flotilla_types::sqs::{MESSAGE_MAX_BYTES, boolean};
+use flotilla_types::sqs::{BATCH_MAX_BYTES, RETENTION_DELAY, boolean};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{GroupId, Reason, TopicName, dead_letter};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 const NAME_MAX_LEN: usize = 80;
 const PAGE_MAX: u32 = 1_000;
-/// The largest message fits with the headers that do not count toward its size.
-const BATCH_MAX_BYTES: u32 = MESSAGE_MAX_BYTES + (64 << 10);
-/// Retention does not wait for the group. Unlike `hold_retention=false`, this counts and reports the jobs that it deletes.
-const RETENTION_DELAY: Duration = Duration::from_secs(1);
 /// The counts of messages. One that waits for an earlier message of its group is visible.
 const COUNTS: [(&str, Count); 3] = [
     ("ApproximateNumberOfMessages", |depth| depth.available + depth.blocked),

@@ -7,7 +7,7 @@ use super::request::{Request, is_fifo, required, text, within};
 use flotilla_broker::NamedQueue;
 use flotilla_broker::browse::Converter;
 use flotilla_broker::produce::{NewRecord, Sent};
-use flotilla_types::sqs::{DELAY_SECONDS, MESSAGE_MAX_BYTES};
+use flotilla_types::sqs::{DELAY_SECONDS, MESSAGE_HEADER, MESSAGE_MAX_BYTES};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -83,6 +83,7 @@ fn convert(request: &Request<'_>, queue: &NamedQueue, input: Input) -> Result<Me
         }
     }
     let (bytes, mut headers) = (body.len() + attributes.bytes(), attributes.into_headers());
+    headers.push((MESSAGE_HEADER.to_owned(), Vec::new()));
     let trace = text(request.head, "x-amzn-trace-id")
         .filter(|id| system.0.is_empty() && id.len() <= TRACE_HEADER_MAX_BYTES);
     headers.extend(trace.map(|id| (TRACE_HEADER.to_owned(), id.into())));

@@ -62,7 +62,7 @@ impl From<&QueueGroup> for ListedQueue {
         let summaries = || queue.partitions.iter().map(|partition| partition.summary.as_ref().ok());
         Self {
             group: queue.group.clone(),
-            topics: queue.partitions.iter().map(|partition| partition.topic.clone()).collect(),
+            topics: queue.topics.clone(),
             is_used: summaries().flatten().any(|summary| summary.depth.acquired > 0 || summary.workers > 0),
             workers: queue.status().members,
             lag: summaries().map(|summary| Some(summary?.depth.total())).sum(),

@@ -2,6 +2,7 @@
 
 use super::parked::next_open;
 use super::selection::{Match, Matches, READ_BYTES, READS_MAX, offsets};
+use crate::core::DropCause;
 use crate::forward::{RequestError, Retry, Wire, declare_request};
 use crate::queue::backlog::{Admission, GAPS_MAX};
 use crate::queue::manager::routing::PartitionLeader;
@@ -70,7 +71,10 @@ declare_request! {
 }
 
 impl QueueManager {
-    async fn change_jobs_here(&self, request: ChangeJobs) -> Result<(Cancelled, Option<Run>), Error> {
+    pub(super) async fn change_jobs_here(
+        &self,
+        request: ChangeJobs,
+    ) -> Result<(Cancelled, Option<Run>), Error> {
         let ChangeJobs { group, shard, target, range, validate_only, due, revoke_leases } = request;
         self.check_writable(shard)?;
         let queue = self.serve_jobs(shard, &group).await?;
@@ -106,6 +110,7 @@ impl QueueManager {
         }
         let (mut counts, stopped) = match due {
             Some(due) => queue.reschedule(&runs, due, validate_only).await?,
+            None if matches!(target, Match::SqsMessage) => (queue.drop_runs(&runs).await?, None),
             None => queue.cancel_runs(&runs, validate_only).await?,
         };
         let next = stopped.unwrap_or(searched);
@@ -305,6 +310,22 @@ impl QueuePartition {
         Ok((counts, stopped))
     }
 
+    /// Dead and replayed jobs stay, and so do those with a settlement in an open transaction.
+    async fn drop_runs(&self, runs: &[Run]) -> Result<Cancelled, Error> {
+        let parts =
+            |state: &Queue| runs.iter().flat_map(|run| state.skippable(*run, &BTreeSet::new())).collect();
+        let ranges: Vec<Run> = self.read_state(parts)?;
+        if ranges.is_empty() {
+            return Ok(Cancelled::default());
+        }
+        let (group, created, now) = (self.group.clone(), self.created, self.now());
+        let cancelled =
+            self.settle_runs(Command::Drop { group, created, ranges: ranges.clone(), now }, ranges).await?;
+        self.env.core.trims.causes.lock().insert(self.id(), DropCause::Delay);
+        self.env.core.count_dropped(&self.shard, &self.group, cancelled);
+        Ok(Cancelled { cancelled, ..Cancelled::default() })
+    }
+
     /// Returns the matching records, and the offset at which the search has ended.
     pub(super) async fn find_unsettled(
         &self,
@@ -379,7 +400,16 @@ impl QueuePartition {
     /// The caller holds the delivery lock. Returns the number of settled records.
     async fn settle_cancelled(&self, ranges: Vec<Run>) -> Result<u64, Error> {
         let (group, created, now) = (self.group.clone(), self.created, self.now());
-        let command = Command::Cancel { group, created, ranges: ranges.clone(), now };
+        let records =
+            self.settle_runs(Command::Cancel { group, created, ranges: ranges.clone(), now }, ranges).await?;
+        self.env.core.metrics.queue_cancelled.inc_by(records);
+        self.count("cancelled", records);
+        Ok(records)
+    }
+
+    /// Proposes a command that settles these ranges, and removes them from the table.
+    async fn settle_runs(&self, command: Command, ranges: Vec<Run>) -> Result<u64, Error> {
+        let now = self.now();
         let Outcome::Skipped { records } = configure(&self.env.core, &self.shard, command).await? else {
             return Err(Error::unexpected("a cancellation"));
         };
@@ -390,8 +420,6 @@ impl QueuePartition {
         drop(table);
         // The next record of a key may be ready now.
         self.notify();
-        self.env.core.metrics.queue_cancelled.inc_by(records);
-        self.count("cancelled", records);
         Ok(records)
     }
 }

@@ -22,7 +22,7 @@ impl Match {
         match self {
             Self::Key(key) => Some((Index::Keys, xxh3_64(key))),
             Self::MessageId(id) => Some((Index::MessageIds, xxh3_64(id.as_bytes()))),
-            Self::Filter(_) | Self::Offsets(_) | Self::All => None,
+            Self::Filter(_) | Self::Offsets(_) | Self::All | Self::SqsMessage => None,
         }
     }
 }

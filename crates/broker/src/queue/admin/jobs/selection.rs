@@ -58,6 +58,8 @@ pub(crate) enum Match {
     Offsets(BTreeSet<Offset>),
     MessageId(String),
     All,
+    /// The messages that were sent through SQS.
+    SqsMessage,
 }
 
 /// The range that is left in each partition. `None` stands for all records.
@@ -185,6 +187,10 @@ impl QueuePartition {
     ) -> Result<Matches, Error> {
         let is_match: Predicate = match target.clone() {
             Match::All | Match::Offsets(_) => Box::new(|_, _| true),
+            Match::SqsMessage => Box::new(|batch, offset| {
+                let name = flotilla_types::sqs::MESSAGE_HEADER;
+                batch.record(offset).is_some_and(|of| matches!(record::find_header(&of, name), Ok(Some(_))))
+            }),
             Match::Key(key) => Box::new(move |batch, offset| {
                 batch.record(offset).is_some_and(|of| record::find_key(&of) == Ok(Some(&key[..])))
             }),
