@@ -153,7 +153,7 @@ DECLARED: dict[str, tuple[Any, Any]] = {
     "backoff_jitter": (0, 0.5),
     "dead_letter_topic": (None, "dead"),
     "dead_letter_copy_value": (True, False),
-    "filter": ('key=="a b"', 'key=="ab"'),
+    "filter": ("headers.a=='a b'", "headers.a=='ab'"),
     "max_rate": ((100, timedelta(minutes=1)), (100, 1)),
     "canary_percent": (12.5, None),
     "priority_by": ("header:priority", None),
@@ -163,7 +163,7 @@ DECLARED: dict[str, tuple[Any, Any]] = {
 }
 
 
-def test_creating_again_changes_nothing_and_logs_each_difference(client: fc.Client, caplog: pytest.LogCaptureFixture) -> None:
+def test_creating_again_changes_nothing_and_reports_differences(client: fc.Client, caplog: pytest.LogCaptureFixture) -> None:
     queue, declared = client.queue("declared"), {option: values[0] for option, values in DECLARED.items()}
     queue.create(**declared)
     group, topic = client.describe_queue_group("declared"), client.describe_topic("declared")
@@ -173,8 +173,13 @@ def test_creating_again_changes_nothing_and_logs_each_difference(client: fc.Clie
     assert caplog.messages == []
     for option, (_, other) in DECLARED.items():
         caplog.clear()
-        queue.create(**declared | {option: other})
-        [message] = caplog.messages
+        if option in ("retention", "order", "filter"):
+            with pytest.raises(fc.AlreadyExistsError) as raised:
+                queue.create(**declared | {option: other})
+            message = raised.value.message
+        else:
+            queue.create(**declared | {option: other})
+            [message] = caplog.messages
         assert f"declared already exists and was not changed: {option}" in message and message.count(" instead of ") == 1
     assert (client.describe_queue_group("declared"), client.describe_topic("declared")) == (group, topic)
     unlimited = client.configure_queue_group("declared", max_rate=None)

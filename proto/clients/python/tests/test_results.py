@@ -1,7 +1,7 @@
 """Commits, acknowledgements and flushes depend on the records that the application has sent."""
 
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Any
 
 import pytest
@@ -43,13 +43,14 @@ def test_automatic_commits_stop_until_the_application_has_seen_a_failure_and_con
 def test_a_commit_waits_for_sent_records_and_raises_their_failure_once(
     node: FakeNode, client: fc.Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("flotilla_client._produce.outcomes.CONSUMED_TOPIC_WAIT", 3600)
+    monkeypatch.setattr("flotilla_client._produce.outcomes.THROTTLED_WAIT", 0.01)
     consumer, producer, held = join(node, client, 3600), client.producer(), node.hold("Produce")
     node.script["Produce"].append(DENIED)
     _, refused = (producer.send_batch("t", ["v"], partition=0) for _ in range(2))
     with ThreadPoolExecutor() as threads:
         committing = threads.submit(consumer.commit)
         wait_for(lambda: any(pending.finished.waiters for pending in client._core.outcomes.pending))
+        assert not wait([committing], timeout=0.1).done
         held.set()
         assert isinstance(committing.exception(), fc.PermissionDeniedError)
     assert (refused.done(), node.commits()) == (True, [])
@@ -57,12 +58,13 @@ def test_a_commit_waits_for_sent_records_and_raises_their_failure_once(
     assert node.commits() == [1]
 
 
-def test_a_commit_waits_only_briefly_for_a_topic_that_the_client_consumes(node: FakeNode, client: fc.Client) -> None:
-    consumer, held = join(node, client, 3600), node.hold("Produce")
+def test_a_commit_waits_only_briefly_for_a_consumed_topic_that_max_backlog_throttles(node: FakeNode, client: fc.Client) -> None:
+    consumer = join(node, client, 3600)
+    node.script["Produce"].extend([{"error": error("OVERLOADED", "RETRY", max_backlog="1")}] * 10_000)
     delivery = client.producer().send("t", "v")
     consumer.commit()
     assert (node.commits(), delivery.done()) == ([1], False)
-    held.set()
+    node.script["Produce"].clear()
 
 
 def test_a_flush_raises_for_each_record_whose_result_was_not_read(node: FakeNode, client: fc.Client) -> None:

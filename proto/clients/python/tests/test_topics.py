@@ -12,11 +12,11 @@ import flotilla_client as fc
     ("options", "differences"),
     [
         ({}, None),
-        ({"retention": None}, "retention is 604800.0 instead of None"),
+        ({"retention": 60}, "retention is 604800.0 instead of 60.0"),
         ({"partitions": 1, "retention": 604_800, "dedup_window": None, "cleanup": "delete", "max_batch_bytes": 2048}, None),
         (
-            {"partitions": 3, "max_batch_bytes": 2048, "dedup_window": 3600},
-            "partitions is 1 instead of 3, dedup_window is None instead of 3600.0",
+            {"partitions": 3, "max_batch_bytes": 2048, "retention_bytes": 4096},
+            "partitions is 1 instead of 3, retention_bytes is None instead of 4096",
         ),
     ],
 )
@@ -29,6 +29,25 @@ def test_the_differing_settings_are_logged(
     assert client.create_topic("t", exist_ok=True, **options).partitions == 1
     expected = [f"topic t already exists and was not changed: {differences}; use update_topic"] if differences else []
     assert caplog.messages == expected
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"retention": None},
+        {"retention": 604_801},
+        {"retention_bytes": None},
+        {"dedup_window": 301},
+        {"dedup_window": None},
+        {"cleanup": "compact"},
+    ],
+)
+def test_a_difference_that_would_lose_or_repeat_records_is_an_error(node: FakeNode, client: fc.Client, options: Any) -> None:
+    node.describe_topics()
+    node.script["CreateTopic"].append(error("ALREADY_EXISTS"))
+    node.script["GetTopic"].append({"topic": "t", "config": {"retention_bytes": 4096, "dedup_window": {"seconds": 300}}})
+    with pytest.raises(fc.AlreadyExistsError, match=f"not changed: {next(iter(options))} is .*; use update_topic"):
+        client.create_topic("t", exist_ok=True, **options)
 
 
 @pytest.mark.parametrize(

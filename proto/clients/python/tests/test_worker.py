@@ -179,10 +179,8 @@ def test_an_extension_is_retried(node: FakeNode, client: fc.Client, failure: Any
     assert node.outcomes(b"a") == ["EXTEND", "EXTEND", "ACK"]
 
 
-@pytest.mark.parametrize("settings", [{}, {"hold_retention": "false"}])
-def test_a_group_with_settings_is_not_recreated_with_defaults(node: FakeNode, client: fc.Client, settings: Any) -> None:
-    node.group = {"queue_settings": settings}
+def test_a_running_worker_does_not_recreate_its_group(node: FakeNode, client: fc.Client) -> None:
     node.enqueue(b"a")
     node.script["Settle"].append(LOST)
     run_one(client, lambda _: None)
-    assert node.requests["Open"][1].require_group == bool(settings)
+    assert [request.require_group for request in node.requests["Open"][:2]] == [False, True]

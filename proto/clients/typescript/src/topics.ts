@@ -4,14 +4,14 @@ import { isDeepStrictEqual } from "node:util";
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import * as changes from "./admin/changes.js";
 import * as check from "./check.js";
-import { AlreadyExistsError, invalid, NotFoundError } from "./errors.js";
+import { AlreadyExistsError, createError, invalid, NotFoundError } from "./errors.js";
 import {
   Admin,
   type Topic as WireTopic,
   TopicConfig_Cleanup,
   type Warnings,
 } from "./generated/flotilla/v1/admin_pb.js";
-import { hadNoEffect, isTransient } from "./net/retry.js";
+import { hadNoEffect, isTransient, type Warn } from "./net/retry.js";
 import type { CallOptions, ChangeOptions, CreateTopicOptions, DeleteTopicOptions, TopicOptions } from "./options.js";
 import type { Session } from "./session.js";
 
@@ -83,11 +83,11 @@ export async function create(session: Session, topic: string, options: CreateTop
   }
 }
 
-/** @internal Returns an existing topic, and warns of the given settings that it does not have. */
+/** @internal Returns an existing topic, and reports the given settings that it does not have. */
 export async function compare(session: Session, topic: string, options: TopicOptions): Promise<Topic> {
   const existing = fromWire(await get(session, topic, { signal: options.signal }));
-  const found = differences(givenSettings(options).map((name) => [name, existing[name], options[name]]));
-  if (found) session.warn(`topic ${topic} already exists and was not changed: ${found}`);
+  const settings = givenSettings(options).map((name) => [name, existing[name], options[name]] as const);
+  reportDifferences(session.warn, `topic ${topic}`, settings, "updateTopic");
   return existing;
 }
 
@@ -96,17 +96,50 @@ export function givenSettings(options: TopicOptions): (keyof TopicSettings)[] {
   return (Object.keys(UPDATE_PATHS) as (keyof TopicSettings)[]).filter((name) => options[name] !== undefined);
 }
 
-/** @internal Describes the settings whose existing value is not the requested one. */
-export function differences(settings: (readonly [name: string, actual: unknown, requested: unknown])[]): string {
-  const texts = settings.flatMap(([name, ...values]) => {
+/** @internal Throws if an existing value that is not the requested one is unsafe, and otherwise warns of it. */
+export function reportDifferences(
+  warn: Warn,
+  what: string,
+  settings: (readonly [name: string, actual: unknown, requested: unknown])[],
+  remedy: string,
+): void {
+  const differences = settings.flatMap(([name, ...values]) => {
     const [actual, requested] = values.map((value) => {
       if (typeof value === "number" && name.endsWith("Ms")) return Math.ceil(value);
       return check.isPlainObject(value) ? { ...value } : value;
     });
     if (requested === undefined || isDeepStrictEqual(actual, requested)) return [];
-    return `${name} is ${JSON.stringify(actual)} instead of ${JSON.stringify(requested)}`;
+    const text = `${name} is ${JSON.stringify(actual)} instead of ${JSON.stringify(requested)}`;
+    return { text, isUnsafe: isUnsafe(name, actual, requested) };
   });
-  return texts.join(", ");
+  if (differences.length === 0) return;
+  const texts = differences.map(({ text }) => text).join(", ");
+  const message = `${what} already exists and was not changed: ${texts}; use ${remedy}`;
+  if (differences.some((difference) => difference.isUnsafe)) throw createError("ALREADY_EXISTS", message);
+  warn(message);
+}
+
+/**
+ * Whether a difference would lose, repeat or reorder records. The other settings are tuning, which operators change
+ * while applications restart.
+ */
+function isUnsafe(name: string, actual: unknown, requested: unknown): boolean {
+  switch (name) {
+    case "retentionMs":
+    case "retentionBytes":
+      return Number(actual ?? Infinity) < Number(requested ?? Infinity);
+    case "dedupWindowMs":
+      return requested === null || Number(actual) < Number(requested);
+    case "order":
+      return requested === "key";
+    case "settings.unique":
+      return actual === "true" || requested === "true";
+    case "settings.hold_retention":
+    case "settings.dead_letters":
+      return actual === "false";
+    default:
+      return name === "cleanup" || name === "filter";
+  }
 }
 
 /** @internal */
@@ -211,7 +244,7 @@ export function toWire(topic: string, options: TopicOptions) {
   const config = {
     retention: retentionMs === undefined ? undefined : durationFromMs(Math.ceil(retentionMs ?? -1000)),
     retentionBytes: retentionBytes === undefined ? undefined : BigInt(retentionBytes ?? -1),
-    dedupWindow: dedupWindowMs ? durationFromMs(Math.ceil(dedupWindowMs)) : undefined,
+    dedupWindow: dedupWindowMs === undefined ? undefined : durationFromMs(Math.ceil(dedupWindowMs ?? 0)),
     maxBatchBytes,
     cleanup: options.cleanup && CLEANUPS[options.cleanup],
   };

@@ -183,7 +183,7 @@ test("a node of another cluster is skipped, unless no other node can serve the r
   }
 });
 
-test("creating an existing topic logs the requested settings that differ", async (t) => {
+test("creating an existing topic reports the requested settings that differ", async (t) => {
   const { node, client, warnings } = await setUp(t);
   node.on(Admin.method.createTopic, (call) => call.refuse("ALREADY_EXISTS"));
   node.on(Admin.method.getTopic, (call) =>
@@ -191,13 +191,16 @@ test("creating an existing topic logs the requested settings that differ", async
   );
   const same = { existOk: true, retentionMs: 1999.5, retentionBytes: null, labels: { b: "2", a: "1" } };
   await client.createTopic("t", same);
-  await client.createTopic("t", { ...same, partitions: 3, dedupWindowMs: 1000 });
+  await client.createTopic("t", { ...same, partitions: 3, retentionBytes: 4096 });
   node.on(Admin.method.getTopic, (call) => call.reply({ topic: "defaults" }));
   await client.createTopic("defaults", { existOk: true, retentionMs: 604_800_000, maxBatchBytes: 1 << 20 });
-  await client.createTopic("defaults", { existOk: true, retentionMs: null });
+  await client.createTopic("defaults", { existOk: true, retentionMs: 1000 });
+  for (const unsafe of [{ retentionMs: null }, { dedupWindowMs: 1000 }, { cleanup: "compact" as const }]) {
+    await assert.rejects(client.createTopic("defaults", { existOk: true, ...unsafe }), { name: "AlreadyExistsError" });
+  }
   assert.deepEqual(warnings, [
-    "flotilla: topic t already exists and was not changed: partitions is 1 instead of 3, dedupWindowMs is null instead of 1000",
-    "flotilla: topic defaults already exists and was not changed: retentionMs is 604800000 instead of null",
+    "flotilla: topic t already exists and was not changed: partitions is 1 instead of 3, retentionBytes is null instead of 4096; use updateTopic",
+    "flotilla: topic defaults already exists and was not changed: retentionMs is 604800000 instead of 1000; use updateTopic",
   ]);
 });
 

@@ -214,20 +214,27 @@ test("closing after the only poll commits nothing, and warns", async (t) => {
   assert.match(warnings.join(), /call commit\(\)/);
 });
 
-test("a commit waits for sent records, but only briefly for a topic that the client consumes", async (t) => {
+test("a commit waits for sent records, also for a topic that the client consumes", async (t) => {
   const { node, client, consumer, events, synchronize } = await joined(t);
-  const producer = client.producer();
-  for (const topic of ["t", "results"]) void producer.send(topic, "v");
+  void client.producer().send("t", "v");
   const committing = consumer.commit();
-  const result = await node.next(produce, ({ topic }) => topic === "results");
+  const result = await node.next(produce);
   await sleep(1100);
   await synchronize();
   assert.deepEqual(events, []);
   result.reply({});
   await committing;
   assert.deepEqual(events, ["commit 11"]);
-  (await node.next(produce)).reply({});
-  await producer.flush();
+});
+
+test("a commit waits only briefly for a consumed topic that max_backlog throttles", async (t) => {
+  const { node, client, consumer, events } = await joined(t);
+  node.on(produce, (call) => call.reply({ error: failure("OVERLOADED", "RETRY", { max_backlog: "1" }) }));
+  const sending = client.producer().send("t", "v");
+  await consumer.commit();
+  assert.deepEqual(events, ["commit 11"]);
+  node.on(produce, (call) => call.reply({}));
+  await sending;
 });
 
 test("automatic commits stop after a failed send, until the application has seen it and has continued", async (t) => {

@@ -170,7 +170,7 @@ describe("a queue", { skip }, () => {
       backoffJitter: [0, 0.5],
       deadLetterTopic: [null, "dead"],
       deadLetterCopyValue: [true, false],
-      filter: ['key=="a b"', 'key=="ab"'],
+      filter: ["headers.a=='a b'", "headers.a=='ab'"],
       maxRate: [{ records: 100, periodMs: 60_000 }, null],
       canaryPercent: [12.5, null],
       priorityBy: ["header:priority", null],
@@ -188,8 +188,9 @@ describe("a queue", { skip }, () => {
     await queue.create(declared);
     assert.deepEqual(warnings.splice(0), []);
     for (const [name, [, other]] of entries) {
-      await queue.create({ ...declared, [name]: other });
-      const text = warnings.splice(0).join();
+      const error = await queue.create({ ...declared, [name]: other }).then(() => "", String);
+      assert.equal(error.startsWith("AlreadyExistsError"), ["retentionMs", "order", "filter"].includes(name), name);
+      const text = error + warnings.splice(0).join();
       assert(text.includes(`declared already exists and was not changed: ${name}`), name);
       assert.equal(text.split(" instead of ").length, 2);
     }

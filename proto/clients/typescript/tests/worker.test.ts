@@ -195,15 +195,10 @@ test("worker", async (t) => {
     }
   });
 
-  await t.test("a group with settings is not recreated with defaults", async () => {
-    for (const [queueSettings, isRequired] of [
-      [{}, false],
-      [{ hold_retention: "false" }, true],
-    ] as const) {
-      const results = ["break" as const];
-      const { opens } = await run({ handler: succeed }, () => results.shift(), false, { queueSettings });
-      assert.equal(opens[1]?.requireGroup, isRequired);
-    }
+  await t.test("a running worker does not recreate its group", async () => {
+    const results = ["break" as const];
+    const { opens } = await run({ handler: succeed }, () => results.shift());
+    assert.deepEqual([opens[0]?.requireGroup, opens[1]?.requireGroup], [false, true]);
   });
 
   await t.test("a canary without a share warns once", async () => {

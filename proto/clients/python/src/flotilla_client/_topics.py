@@ -1,9 +1,11 @@
 """Topic administration. Runs on the I/O thread."""
 
 import asyncio
-from collections.abc import Mapping
+import math
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from typing import Any
 
 from google.protobuf.field_mask_pb2 import FieldMask
 
@@ -28,6 +30,16 @@ _USAGE_TIMEOUT = 2
 # For older nodes, which omit the settings that have their defaults.
 _DEFAULT_RETENTION = 7 * _check.DAY
 _DEFAULT_MAX_BATCH_BYTES = 1 << 20
+# Whether an existing value that is not the requested one would lose, repeat or reorder records. The other settings are
+# tuning, which operators change while applications restart.
+_IS_UNSAFE: dict[str, Callable[[Any, Any], bool]] = {
+    **dict.fromkeys(("cleanup", "filter"), lambda _actual, _wanted: True),
+    **dict.fromkeys(("retention", "retention_bytes"), lambda actual, wanted: (actual or math.inf) < (wanted or math.inf)),
+    **dict.fromkeys(("settings.hold_retention", "settings.dead_letters"), lambda actual, _wanted: actual == "false"),
+    "settings.unique": lambda actual, wanted: "true" in (actual, wanted),
+    "dedup_window": lambda actual, wanted: wanted is None or (actual or 0) < wanted,
+    "order": lambda _actual, wanted: wanted == "key",
+}
 
 
 async def create(session: Session, name: str, exist_ok: bool, options: TopicOptions) -> Topic:
@@ -45,10 +57,10 @@ async def create(session: Session, name: str, exist_ok: bool, options: TopicOpti
 
 
 async def compare(session: Session, name: str, options: TopicOptions) -> Topic:
-    """Returns an existing topic, and warns of the given settings that it does not have."""
+    """Returns an existing topic, and reports the given settings that it does not have."""
     existing, requested = await describe(session, name), _from_wire(to_wire(name, options))
     values = {option: (getattr(existing, option), getattr(requested, option)) for option in options}
-    warn_of_differences(f"topic {name}", values, "update_topic")
+    report_differences(f"topic {name}", values, "update_topic")
     return existing
 
 
@@ -108,13 +120,16 @@ async def check_usage(session: Session, name: str, expression: str | None = None
             _log_warnings(await session.transport.call_any("Admin/CheckTopicUsage", request, pb.Warnings))
 
 
-def warn_of_differences(what: str, values: Mapping[str, tuple[object, object]], remedy: str) -> None:
-    """`values` has the existing and the requested value of each declared setting."""
-    differences = [
-        f"{name} is {actual!r} instead of {wanted!r}" for name, (actual, wanted) in values.items() if actual != wanted
-    ]
-    if differences:
-        log.warning("%s already exists and was not changed: %s; use %s", what, ", ".join(differences), remedy)
+def report_differences(what: str, values: Mapping[str, tuple[object, object]], remedy: str) -> None:
+    """Raises if a difference is unsafe, and otherwise warns. `values` has each existing and requested value."""
+    differing = {name: pair for name, pair in values.items() if pair[0] != pair[1]}
+    if not differing:
+        return
+    differences = ", ".join(f"{name} is {actual!r} instead of {wanted!r}" for name, (actual, wanted) in differing.items())
+    message = f"{what} already exists and was not changed: {differences}; use {remedy}"
+    if any(name in _IS_UNSAFE and _IS_UNSAFE[name](*pair) for name, pair in differing.items()):
+        raise AlreadyExistsError(message) from None
+    log.warning("%s", message)
 
 
 def _log_warnings(warnings: pb.Warnings) -> None:
@@ -145,8 +160,10 @@ def to_wire(name: str, options: TopicOptions) -> pb.Topic:
     if "cleanup" in options:
         _check.choice("cleanup", options["cleanup"], *_CLEANUPS)
         config.cleanup = _CLEANUPS[options["cleanup"]]
-    if (window := options.get("dedup_window")) is not None:
-        config.dedup_window.FromMilliseconds(round(1000 * _check.seconds("dedup_window", window, 1, 7 * _check.DAY)))
+    if "dedup_window" in options:
+        window = options["dedup_window"]
+        seconds = 0 if window is None else _check.seconds("dedup_window", window, 1, 7 * _check.DAY)
+        config.dedup_window.FromMilliseconds(round(1000 * seconds))
     return topic
 
 

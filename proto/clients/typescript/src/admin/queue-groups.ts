@@ -9,7 +9,7 @@ import type { RetryOptions } from "../net/retry.js";
 import type { Transport } from "../net/transport.js";
 import type { CallOptions, ChangeOptions, QueueGroupOptions } from "../options.js";
 import { DEFAULT_LEASE_MS, LEASE_MAX_MS } from "../queue/messages.js";
-import { differences } from "../topics.js";
+import { reportDifferences } from "../topics.js";
 import * as changes from "./changes.js";
 
 type QueueSettings = {
@@ -105,22 +105,29 @@ export function fromResponse(
   return { ...fromWire(group), effects };
 }
 
-/** @internal */
-export function warnOfDifferences(transport: Transport, existing: QueueGroup, options: QueueGroupOptions): void {
-  const hasSameFilter = withoutSpacing(existing.filter) === withoutSpacing(options.filter);
-  const skipped = ["settings", ...Object.keys(changes.CHANGE_RULES), ...(hasSameFilter ? ["filter"] : [])];
+/** @internal Reports the given settings that an existing group does not have. */
+export async function compare(transport: Transport, group: string, options: QueueGroupOptions): Promise<void> {
+  const { signal } = options;
+  const existing = await read(transport, group, { signal });
+  let filter = options.filter === "" ? null : options.filter;
+  if (existing.filter && filter && filter !== existing.filter) {
+    // Only a node knows the canonical form of a filter.
+    const change = { case: "updateQueue", value: toWire(group, [], { filter }) } as const;
+    const { result } = await changes.send(transport, `create queue ${group}`, change, { dryRun: true, signal });
+    ({ filter } = fromWire(result.value as Group));
+  }
+  const requested = { ...options, filter };
+  const skipped = ["settings", ...Object.keys(changes.CHANGE_RULES)];
   const names = Object.keys(POLICY_RULES).filter((name) => !skipped.includes(name));
   const overriding = ownSettings(options);
-  const found = differences([
-    ...(names as (keyof QueueSettings)[]).map((name) => [name, existing[name], options[name]] as const),
+  const settings = [
+    ...(names as (keyof QueueSettings)[]).map((name) => [name, existing[name], requested[name]] as const),
     ...Object.entries(options.settings ?? {})
       .filter(([name]) => !Object.hasOwn(overriding, name))
       .map(([name, value]) => [`settings.${name}`, existing.settings[name] ?? null, value] as const),
-    ["topics", existing.topics, existing.topics.includes(existing.name) ? undefined : [existing.name]],
-  ]);
-  if (found) {
-    transport.warn(`queue ${existing.name} already exists and was not changed: ${found}; use configureQueueGroup`);
-  }
+    ["topics", existing.topics, existing.topics.includes(group) ? undefined : [group]] as const,
+  ];
+  reportDifferences(transport.warn, `queue ${group}`, settings, "configureQueueGroup");
 }
 
 /** @internal */
@@ -155,11 +162,6 @@ function ownSettings(options: QueueGroupOptions): Record<string, string | null> 
   return Object.fromEntries(
     settings.flatMap(([name, value]) => (value === undefined ? [] : [[name, value?.toString() ?? null]])),
   );
-}
-
-/** Nodes reformat a filter. */
-function withoutSpacing(expression: string | null | undefined): string {
-  return expression?.replace(/("(?:\\.|[^"\\])*")|\s/g, "$1") ?? "";
 }
 
 /** @internal */

@@ -73,11 +73,7 @@ export async function create(session: Session, name: string, options: QueueOptio
     if (!options.dryRun) routes.forget(name);
   } catch (error) {
     if (!(error instanceof AlreadyExistsError)) throw error;
-    queueGroups.warnOfDifferences(
-      transport,
-      await queueGroups.read(transport, name, { signal: options.signal }),
-      options,
-    );
+    await queueGroups.compare(transport, name, options);
   }
   if (topics.givenSettings(options).length > 0) {
     await topics.compare(session, name, options).catch((error: unknown) => {

@@ -4,16 +4,17 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { createError, type FlotillaError } from "../errors.js";
 import type { Warn } from "../net/retry.js";
+import type { TopicPartition } from "../records.js";
 import { Condition, now } from "../waiting.js";
 import { type Delivery, tick } from "./delivery.js";
 
 const FAILURES_MAX = 1000;
 const PRUNE_MIN = 64;
 /**
- * How long a commit waits for records to a topic that the same client consumes. They may be throttled by a backlog that
- * only a commit can reduce.
+ * How long a commit waits for records to a topic that `max_backlog` throttles, if the same client consumes it. Only a
+ * commit can reduce that backlog.
  */
-const CONSUMED_TOPIC_WAIT_MS = 1000;
+const THROTTLED_WAIT_MS = 1000;
 
 /** The latest failed deliveries, in order. */
 export class Failures {
@@ -52,6 +53,8 @@ export class Outcomes {
   readonly pending = new Set<Delivery>();
   readonly failures = new Failures();
   readonly barriers = new Set<CommitBarrier>();
+  /** The partitions that `max_backlog` throttles. Each sender adds and removes its own object. */
+  readonly throttled = new Set<TopicPartition>();
   readonly progressed = new Condition();
 
   constructor(private readonly warn: Warn) {}
@@ -107,19 +110,27 @@ export class CommitBarrier {
 
   /** Waits for the records that were sent so far. */
   async wait(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
-    const { pending, barriers, progressed } = this.outcomes;
-    const consumed = new Set([...barriers].flatMap(({ topics }) => topics));
+    const { pending, progressed } = this.outcomes;
     const started = now();
     for (const delivery of [...pending]) {
-      if (delivery.isSettled) continue;
-      const isConsumed = consumed.has(delivery.topic);
-      const leftMs = started + (isConsumed ? CONSUMED_TOPIC_WAIT_MS : timeoutMs) - now();
-      if (await progressed.until(() => delivery.isSettled, leftMs, signal)) continue;
-      signal?.throwIfAborted();
-      if (isConsumed) continue;
-      const message = `offsets were not committed, because records for topic ${delivery.topic} are not stored after ${timeoutMs} ms`;
-      throw createError("REQUEST_TIMED_OUT", message, { action: "RETRY" });
+      while (!delivery.isSettled) {
+        signal?.throwIfAborted();
+        const waitedMs = now() - started;
+        if (waitedMs >= Math.min(THROTTLED_WAIT_MS, timeoutMs) && this.#needsCommit(delivery.topic)) break;
+        if (waitedMs >= timeoutMs) {
+          const message = `offsets were not committed, because records for topic ${delivery.topic} are not stored after ${timeoutMs} ms`;
+          throw createError("REQUEST_TIMED_OUT", message, { action: "RETRY" });
+        }
+        await progressed.until(() => delivery.isSettled, Math.min(THROTTLED_WAIT_MS, timeoutMs - waitedMs), signal);
+      }
     }
+  }
+
+  /** Whether records to a topic may be waiting for a commit of this client. */
+  #needsCommit(topic: string): boolean {
+    const { barriers, throttled } = this.outcomes;
+    const isConsumed = [...barriers].some(({ topics }) => topics.includes(topic));
+    return isConsumed && [...throttled].some((partition) => partition.topic === topic);
   }
 
   /** For an explicit commit: returns a failure that the application has not seen, once. */

@@ -46,8 +46,9 @@ export class Queue {
   }
 
   /**
-   * Creates the topic and the group, unless they exist. An existing one is not changed, and a warning names the given
-   * settings that differ. A group that a worker has created gets the given settings.
+   * Creates the topic and the group, unless they exist. An existing one is not changed. A given setting that differs
+   * causes a warning, or `AlreadyExistsError` if jobs could be lost, repeated or reordered.
+   * A group that a worker has created gets the given settings.
    */
   create(options: QueueOptions = {}): Promise<Changed> {
     return queues.create(this.#owner.session, this.#name, options);

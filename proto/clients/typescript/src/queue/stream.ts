@@ -203,13 +203,9 @@ export class Stream {
       reportGroup: true,
       reportCancelled: true,
       creditLimits: true,
-      // A running worker follows changes of the filter, and does not replace a deleted group's settings with defaults.
+      // A running worker follows changes of the filter. If it recreated a deleted group, it would repeat finished jobs.
       filter: settings.filter && !known ? { expression: settings.filter } : undefined,
-      requireGroup:
-        (known?.customPolicy ?? known?.filter ?? known?.maxRate ?? known?.canaryPercent) !== undefined ||
-        Boolean(known?.priorityBy) ||
-        Boolean(known?.fairBy) ||
-        Object.keys(known?.queueSettings ?? {}).length > 0,
+      requireGroup: known !== undefined,
     };
     try {
       this.#sentAt = now();

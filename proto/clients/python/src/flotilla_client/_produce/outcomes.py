@@ -3,8 +3,10 @@
 Commits, acknowledgements and the exit code depend on this, so that none of them reports success for a lost result.
 """
 
+import math
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar
+from weakref import WeakSet
 
 from .. import _clock
 from .._errors import FlotillaError, UnavailableError
@@ -13,9 +15,9 @@ from .batch import Batch, tick
 
 _FAILURES_MAX = 1000
 _PRUNE_MIN = 64
-# How long a commit waits for records to a topic that the same client consumes. They may be throttled by a backlog that
-# only a commit can reduce.
-CONSUMED_TOPIC_WAIT = 1.0
+# How long a commit waits for records to a partition that `max_backlog` throttles, if the same client consumes its topic.
+# Only a commit can reduce that backlog.
+THROTTLED_WAIT = 1.0
 
 
 class Failures:
@@ -56,6 +58,18 @@ class Outcomes:
         self.pending: set[Batch] = set()
         self.failures = Failures()
         self.barriers: set[CommitBarrier] = set()
+        self._throttled: WeakSet[Batch] = WeakSet()
+
+    def note_retry(self, batch: Batch, error: FlotillaError) -> None:
+        if "max_backlog" in error.metadata:
+            self._throttled.add(batch)
+        else:
+            self._throttled.discard(batch)
+
+    def needs_commit(self, batch: Batch) -> bool:
+        """Whether a batch may be waiting for a commit of this client."""
+        is_consumed = any(batch.target.topic in barrier._topics for barrier in self.barriers.copy())
+        return is_consumed and any(other.target == batch.target and not other.done for other in self._throttled)
 
 
 class CommitBarrier:
@@ -76,15 +90,16 @@ class CommitBarrier:
 
     async def wait(self, timeout: float | None) -> None:
         """Waits for the records that were sent so far. Runs on the I/O thread."""
-        consumed = {topic for barrier in self._outcomes.barriers.copy() for topic in barrier._topics}
-        started = _clock.monotonic()
+        started, limit = _clock.monotonic(), math.inf if timeout is None else timeout
         for batch in self._outcomes.pending.copy():
-            is_consumed = batch.target.topic in consumed
-            limit = CONSUMED_TOPIC_WAIT if is_consumed else timeout
-            left = None if limit is None else started + limit - _clock.monotonic()
-            if not await IO.until(batch.finished, batch.is_done, left) and not is_consumed:
-                message = f"offsets were not committed, because records for {batch.target} are not stored after {limit} s"
-                raise UnavailableError(message, reason="REQUEST_TIMED_OUT", action="RETRY")
+            while not batch.done:
+                waited = _clock.monotonic() - started
+                if waited >= min(THROTTLED_WAIT, limit) and self._outcomes.needs_commit(batch):
+                    break
+                if waited >= limit:
+                    message = f"offsets were not committed, because records for {batch.target} are not stored after {limit} s"
+                    raise UnavailableError(message, reason="REQUEST_TIMED_OUT", action="RETRY")
+                await IO.until(batch.finished, batch.is_done, min(THROTTLED_WAIT, limit - waited))
 
     def report(self) -> None:
         """For an explicit commit: raises the failures that the application has not seen, once."""

@@ -1,6 +1,5 @@
 """The policy, depth and lag of groups. Runs on the I/O thread."""
 
-import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -66,20 +65,27 @@ async def describe(session: Session, name: str) -> QueueGroup:
     return _from_wire(_as_queue(await _get(session, name)))
 
 
-def warn_of_differences(actual: QueueGroup, change: QueueChange, options: Mapping[str, Any]) -> None:
+async def compare(session: Session, change: QueueChange, options: Mapping[str, Any]) -> None:
+    """Reports the given settings that an existing group does not have."""
+    actual = await describe(session, change.group_id)
     policy = _from_wire(groups_pb2.Group(queue_policy=change.policy))
     wanted = {option: getattr(policy, option) if option in _POLICY_FIELDS else value for option, value in options.items()}
     if rate := options.get("max_rate"):
         wanted["max_rate"] = _rate(rate)
+    if actual.filter and options.get("filter") not in (None, "", actual.filter):
+        # Only a node knows the canonical form of a filter.
+        request = ChangeRequest(update_queue=to_wire(actual.name, [], {"filter": options["filter"]}))
+        response, _ = await _changes.send(session, request, True, False)
+        wanted["filter"] = _from_wire(response.queue).filter
+    elif "filter" in options:
+        wanted["filter"] = options["filter"] or None
     values = {option: (getattr(actual, option), value) for option, value in wanted.items() if option != "settings"}
-    if _without_spacing(actual.filter) == _without_spacing(options.get("filter")):
-        values.pop("filter", None)
     for name, value in options.get("settings", {}).items():
         if _option_of(name) not in options:
             values[f"settings.{name}"] = actual.settings.get(name), value
     if actual.name not in actual.topics:
         values["topics"] = actual.topics, [actual.name]
-    _topics.warn_of_differences(f"queue {actual.name}", values, "configure_queue_group")
+    _topics.report_differences(f"queue {actual.name}", values, "configure_queue_group")
 
 
 async def depth(session: Session, topic: str | None, group: str | None) -> QueueDepth:
@@ -186,11 +192,6 @@ def _rate(value: object) -> Rate:
         raise _check.wrong_type("max_rate", value, "(records, period), such as (100, 60) for 100 in 60 seconds")
     records = _check.integer("the records of max_rate", value[0], 1, 10**9)
     return Rate(records, round(_check.seconds("the period of max_rate", value[1], high=_check.DAY), 3))
-
-
-def _without_spacing(expression: str | None) -> str:
-    """Nodes reformat a filter."""
-    return re.sub(r'("(?:\\.|[^"\\])*")|\s', r"\1", expression or "")
 
 
 def _option_of(setting: str) -> str:

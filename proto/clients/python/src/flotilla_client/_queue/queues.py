@@ -41,7 +41,7 @@ async def create(session: Session, name: str, options: QueueOptions, dry_run: bo
             session.routes.forget(name)
     except AlreadyExistsError:
         effects = []
-        admin.warn_of_differences(await admin.describe(session, name), creation.queue, policy)
+        await admin.compare(session, creation.queue, policy)
     if settings:
         # There may be no such topic after a dry run, or if the queue reads others.
         with suppress(NotFoundError):

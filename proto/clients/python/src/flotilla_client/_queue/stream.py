@@ -172,10 +172,9 @@ class Stream:
             raise UnsupportedError("the node ignored the filter; upgrade the cluster to feature level 6")
         if state.created:
             log.info("created queue group %s in %s with the default policy", template.group_id, self.leases.source)
-        # From now on, follow changes of the filter, and do not replace a deleted group's settings with the defaults.
+        # From now on, follow changes of the filter. A deleted group is not recreated, because it would repeat finished jobs.
         template.ClearField("filter")
-        has_settings = any(map(state.HasField, ("custom_policy", "filter", "max_rate", "canary_percent")))
-        template.require_group = has_settings or bool(state.priority_by or state.fair_by or state.queue_settings)
+        template.require_group = True
         self.lacks_canary_share = template.canary and not state.HasField("canary_percent")
         self.leases.group_duration = state.custom_policy.lease_duration.ToMilliseconds() / 1000 or DEFAULT_LEASE
         if not self.is_open:
