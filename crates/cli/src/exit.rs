@@ -306,9 +306,9 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
             Some("raise --transaction-timeout, or commit more often with --commit-every")
         }
         Reason::ProducerFenced => Some("another producer has started with the same transactional id"),
-        Reason::NonEmptyGroup if is_about("queue group") => Some(
-            "stop the group's workers first, because a running worker recreates the group, or use --force",
-        ),
+        Reason::NonEmptyGroup if is_about("queue group") => {
+            Some("stop the group's workers first, or use --force to make them fail")
+        }
         Reason::NonEmptyGroup => {
             Some("stop the members that `flotilla group describe GROUP --members` lists, or use --force")
         }

@@ -14,6 +14,7 @@ use super::routing::Coordinator;
 use super::{Error, FilterRequest, Group, GroupCoordinator, Heartbeat, instead};
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use flotilla_filter::check_change;
 use flotilla_machine::groups::Command;
 use flotilla_raft::Shard;
 use flotilla_types::{Failure, FeatureLevel, GroupEpoch, GroupId, Reason};
@@ -44,6 +45,10 @@ impl GroupCoordinator {
         }
         if filter.is_some() {
             precheck(&shard, |groups| groups.check_no_kafka_members(&group, "set a filter on"))?;
+            look(&shard, |groups| {
+                check_change(groups.get(&group).and_then(|group| group.filter()), filter.as_deref())
+            })?
+            .map_err(Error::remote)?;
             self.check_filter_support(&shard, &group)?;
         }
         let command = Command::SetFilter { group: group.clone(), filter, create, now: self.clock.wall() };
@@ -106,6 +111,12 @@ impl GroupCoordinator {
             _ => None,
         })?;
         if let Some(filter) = initial {
+            if matches!(request, Some(FilterRequest::Require(_))) {
+                look(shard, |groups| {
+                    check_change(groups.get(group).and_then(|group| group.filter()), Some(&filter))
+                })?
+                .map_err(Error::remote)?;
+            }
             let command = Command::InitFilter { group: group.clone(), filter, now: self.clock.wall() };
             self.decide(group, shard, command)
                 .await?

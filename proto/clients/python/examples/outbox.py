@@ -69,10 +69,8 @@ def relay(path: str, topic: str) -> None:
         while True:
             try:
                 with flotilla_client.connect() as client:
-                    # An existing topic keeps its settings, and without a window it would store duplicates.
-                    window = client.create_topic(topic, exist_ok=True, dedup_window=DEDUP_WINDOW).dedup_window
-                    if (window or 0) < DEDUP_WINDOW:
-                        sys.exit(f"topic {topic} needs a dedup_window of at least {DEDUP_WINDOW} s")
+                    # Fails if an existing topic has a shorter window, because it would store duplicates.
+                    client.create_topic(topic, exist_ok=True, dedup_window=DEDUP_WINDOW)
                     producer = client.producer()
                     while True:
                         if not send_oldest(db, producer, topic):

@@ -95,7 +95,7 @@ export class Client {
 
   /** Returns the queue with this name, without a request. */
   queue(name: string): Queue {
-    const producer = (this.#queueProducer ??= this.producer());
+    const producer = (this.#queueProducer ??= this.producer().forJobs());
     return new Queue(name, { session: this.#openSession(), producer, work: (options) => this.work(name, options) });
   }
 

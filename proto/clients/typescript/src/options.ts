@@ -426,7 +426,10 @@ export interface TopicOptions extends CallOptions {
 }
 
 export interface CreateTopicOptions extends TopicOptions {
-  /** Whether to return an existing topic unchanged instead of failing. Logs the settings that differ. Default false. */
+  /**
+   * Whether to return an existing topic unchanged instead of failing. A given setting that differs causes a warning, or
+   * `AlreadyExistsError` if records could be lost or repeated. Default false.
+   */
   existOk?: boolean | undefined;
 }
 

@@ -158,6 +158,8 @@ impl QueueManager {
                 return Err(Error::remote(failure.with("resource", "queue group")));
             }
             self.apply_edit(context, group, edit, &mut record)?;
+            let [current, new] = [&old, &record].map(|of| of.definition.settings.filter.as_deref());
+            flotilla_filter::check_change(current, new).map_err(Error::remote)?;
             let sources = self.check_letter_queue(group, (&old, &record), edit.planned_topic.as_ref())?;
             if record.definition.policy.order_by_key && edit.start_after.is_none() {
                 let checked =

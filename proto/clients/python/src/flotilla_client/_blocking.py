@@ -118,7 +118,9 @@ class Client(_Closeable[Session]):
 
     @cached_property
     def _queue_producer(self) -> "Producer":
-        return self.producer()
+        producer = self.producer()
+        producer._core.declare_jobs()
+        return producer
 
     def producer(self, **options: Unpack[ProducerOptions]) -> "Producer":
         """Creates a producer. Reuse it, because batching and ordering are per producer. See `ProducerOptions`."""
@@ -170,7 +172,8 @@ class Client(_Closeable[Session]):
     def create_topic(self, topic: str, *, exist_ok: bool = False, **options: Unpack[TopicOptions]) -> Topic:
         """Creates a topic. See `TopicOptions`.
 
-        With `exist_ok`, an existing topic is returned unchanged, with a warning if it differs from the given settings.
+        With `exist_ok`, an existing topic is returned unchanged. A given setting that differs causes a warning, or
+        `AlreadyExistsError` if records could be lost or repeated.
         """
         return complete(self._core.call(_topics.create, self._core, topic, exist_ok, options))
 
@@ -221,7 +224,7 @@ class Client(_Closeable[Session]):
         return complete(self._core.call(_groups.lag, self._core, group))
 
     def list_dead_letters(
-        self, topic: str, *, group: str | None = None, filter: str | None = None, limit: int = 1000
+        self, topic: str, *, group: str | None = None, filter: str | None = None, limit: int | None = None
     ) -> list[DeadLetter]:
         """Returns the oldest dead letters that match a filter, such as "cause=REJECTED reason~timeout age<1h"."""
         return complete(self._core.call(_dead_letters.list_all, self._core, topic, group, filter, limit))
@@ -365,8 +368,8 @@ class Queue:
     def create(self, *, dry_run: bool = False, confirm: Confirm = False, **options: Unpack[QueueOptions]) -> Changed:
         """Creates the topic and the group, unless they exist. See `QueueOptions`.
 
-        An existing one is not changed, and a warning names the given settings that differ. A group that a worker has created
-        gets the given settings.
+        An existing one is not changed. A given setting that differs causes a warning, or `AlreadyExistsError` if jobs could be
+        lost, repeated or reordered. A group that a worker has created gets the given settings.
         """
         return complete(self._session.call(_queues.create, self._session, self._name, options, dry_run, confirm))
 

@@ -68,7 +68,7 @@ class NewRecord:
             higher, including the key, headers and message ID.
         key: Selects the partition.
         headers: A mapping, or pairs if a name repeats. At most 1,000.
-        message_id: Deduplicates the record if the topic has a `dedup_window`. Selects the partition if there is no key.
+        message_id: Deduplicates the record within the topic's `dedup_window`. Selects the partition if there is no key.
         routing_key: Words separated by dots, for filters such as `route("eu.#")`.
         delay: How long queue groups wait before they deliver the record.
         expire_after: The time from sending after which queue groups dead-letter the record instead of delivering it.

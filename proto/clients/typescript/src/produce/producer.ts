@@ -84,6 +84,7 @@ export class Producer {
     this.#deliveryTimeoutMs = options.deliveryTimeoutMs ?? 120_000;
     this.#shared = {
       routes: session.routes,
+      backlogged: session.outcomes.throttled,
       compression: CODECS[options.compression ?? "lz4"],
       batchBytes: options.batchBytes ?? 1 << 20,
       schemaId: options.schemaId,
@@ -91,6 +92,12 @@ export class Producer {
       scope,
       throttledUntil: previous ? previous.#shared.throttledUntil : 0,
     };
+  }
+
+  /** @internal Lets the node create the queue group of a topic that has none. */
+  forJobs(): this {
+    this.#shared.sendsJobs = true;
+    return this;
   }
 
   /**

@@ -82,14 +82,17 @@ export function prepare(value: Data | null, options: RecordOptions): Prepared {
   }
 
   const sentAt = Date.now();
-  const after = (ms?: number) => (ms === undefined ? undefined : BigInt(sentAt + Math.ceil(ms)));
+  const after = (start: number, ms?: number) => (ms === undefined ? undefined : BigInt(start + Math.ceil(ms)));
   const wire = create(pb.RecordSchema, {
     value: value === null ? undefined : Buffer.from(value),
     key: key === null ? undefined : Buffer.from(key),
     headers: headers.map(([key, value]) => ({ key, value })),
     messageId: messageId ?? undefined,
-    deliverAtMs: after(delayMs),
-    expireAtMs: after(expireAfterMs),
+    // The node adds the durations to its own time. Version 0.4 reads only the times.
+    delayMs: after(0, delayMs),
+    expireAfterMs: after(0, expireAfterMs),
+    deliverAtMs: after(sentAt, delayMs),
+    expireAtMs: after(sentAt, expireAfterMs),
   });
   const contentBytes = sizeWith(headers);
   const size = contentBytes + RECORD_OVERHEAD + HEADER_OVERHEAD * headers.length;

@@ -41,12 +41,15 @@ export interface Entry {
 /** What all partitions of a producer share. */
 export interface Shared {
   readonly routes: Routes;
+  /** The client's partitions that `max_backlog` throttles. */
+  readonly backlogged: Set<TopicPartition>;
   readonly compression: Compression;
   readonly batchBytes: number;
   readonly schemaId: number | undefined;
   readonly signal: AbortSignal;
   /** The transaction of all records, which supplies the producer ID and epoch. */
   readonly scope: Scope | undefined;
+  sendsJobs?: boolean;
   throttledUntil: number;
   identity?: Promise<InitProducerResponse>;
 }
@@ -100,6 +103,7 @@ export class Sender {
         for (const entry of entries) settle(entry, error);
         if (error.outcomeUnknown) this.#nextEpoch();
       }
+      this.shared.backlogged.delete(this.target);
     }
     this.#isRunning = false;
   }
@@ -230,6 +234,7 @@ export class Sender {
         batch,
         timeoutMs: nodeTimeoutMs,
         expectedOffset: entries[0]?.expectedOffset,
+        jobs: this.shared.sendsJobs,
         transactionalId: scope?.identity.transactionalId,
       };
       signal.throwIfAborted();
@@ -299,6 +304,8 @@ export class Sender {
 
   /** Prepares the next attempt, and returns whether it is safe. */
   #recover(error: FlotillaError): boolean {
+    if ("max_backlog" in error.metadata) this.shared.backlogged.add(this.target);
+    else this.shared.backlogged.delete(this.target);
     if (!IDENTITY_LOST.includes(error.reason) && error.action !== "REINIT_PRODUCER") {
       return error.retriable || error.outcomeUnknown;
     }

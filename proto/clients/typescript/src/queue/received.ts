@@ -66,6 +66,7 @@ export interface LeaseOwner {
   readonly settler: Settler;
   /** The leases that have been neither settled nor lost. */
   readonly held: Set<HeldLease>;
+  readonly autoExtend: boolean;
   hasWarned?: boolean;
 }
 
@@ -77,6 +78,8 @@ export class HeldLease implements JobLease {
   readonly #deliveryId: Uint8Array;
   #expiresAt = 0;
   #timer: NodeJS.Timeout | undefined;
+  readonly #renewal: NodeJS.Timeout | undefined;
+  readonly #receivedAt = now();
   #isSettled = false;
 
   constructor(
@@ -89,6 +92,13 @@ export class HeldLease implements JobLease {
     this.job = new ReceivedJob(delivery, owner.group, this);
     owner.held.add(this);
     this.#expireAt(now() + leaseMs);
+    if (owner.autoExtend) this.#renewal = setInterval(() => this.#renew(), leaseMs / 3).unref();
+  }
+
+  /** An extension that the application has made for longer stays in effect. The next interval repeats a failed one. */
+  #renew(): void {
+    if (!this.owner.held.has(this) || now() - this.#receivedAt >= LEASE_MAX_MS) clearInterval(this.#renewal);
+    else if (this.#expiresAt < now() + this.leaseMs) this.extend().catch(() => undefined);
   }
 
   isLost(): boolean {
@@ -168,6 +178,7 @@ export class HeldLease implements JobLease {
     this.#isSettled = true;
     if (this.owner.held.delete(this)) this.#expiresAt = Infinity;
     clearTimeout(this.#timer);
+    clearInterval(this.#renewal);
   }
 
   #expireAt(time: number): void {
@@ -180,6 +191,7 @@ export class HeldLease implements JobLease {
   #lose(cause: Error): void {
     this.#expiresAt = 0;
     clearTimeout(this.#timer);
+    clearInterval(this.#renewal);
     this.owner.held.delete(this);
     this.controller.abort(cause);
   }

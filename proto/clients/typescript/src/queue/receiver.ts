@@ -19,14 +19,19 @@ const LONG_POLL_MS = 1000;
 const EMPTY_INTERVAL_MS = 50;
 const POLICY_REFRESH_MS = 10_000;
 
-const RULES: check.Rules<ReceiverOptions> = { group: check.group, leaseMs: checkLease, canary: check.boolean };
+const RULES: check.Rules<ReceiverOptions> = {
+  group: check.group,
+  leaseMs: checkLease,
+  canary: check.boolean,
+  autoExtend: check.boolean,
+};
 const RECEIVE_RULES: check.Rules<ReceiveOptions> = {
   maxJobs: check.integer(1, 1000),
   timeoutMs: check.milliseconds(0, check.DAY_MS),
   signal: check.signal,
 };
 
-/** Receives jobs of a queue group in batches. You settle each job, and extend its lease if you need more time. */
+/** Receives jobs of a queue group in batches. You settle each job, and its lease is extended until then. */
 export class Receiver {
   readonly #session: Session;
   readonly #topic: string;
@@ -51,7 +56,7 @@ export class Receiver {
     this.#topic = topic;
     this.#options = { ...options, group };
     const settler = new Settler(transport, group, this.#disconnecting.signal);
-    this.#leases = { transport, group, settler, held: new Set() };
+    this.#leases = { transport, group, settler, held: new Set(), autoExtend: options.autoExtend ?? true };
     session.receivers.add(this);
   }
 

@@ -95,6 +95,9 @@ impl QueueManager {
         token: &str,
     ) -> Result<Vec<Part>, Error> {
         check_group(group)?;
+        if let Some(JobSelector::Filter(filter)) = selector {
+            flotilla_filter::check_change(None, Some(filter.as_str())).map_err(Error::remote)?;
+        }
         let shards = self.shards_of([topic.clone()].into_iter())?;
         let remaining = match (token, selector) {
             (_, Some(JobSelector::Offsets(offsets))) if !(1..=OFFSETS_MAX).contains(&offsets.len()) => {

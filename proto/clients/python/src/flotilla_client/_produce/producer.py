@@ -60,6 +60,10 @@ class ProducerCore(Resource):
         self._buffered_by_topic: dict[str, int] = {}
         self._failures = Failures()
 
+    def declare_jobs(self) -> None:
+        """Lets the node create the queue group of a topic that has none."""
+        self._shared.sends_jobs = True
+
     def share_checks(self, other: "ProducerCore") -> None:
         """Warns only once about each topic for both producers."""
         self._dedup_checked, self._times_checked = other._dedup_checked, other._times_checked

@@ -60,12 +60,15 @@ class Prepared:
         if timestamp_ms is not None:
             self.timestamp = _check.integer("timestamp_ms", timestamp_ms, 1, _TIMESTAMP_MAX)
         if delay is not None:
-            wire.deliver_at_ms = now + math.ceil(1000 * _check.seconds("delay", delay, 0, _DELAY_MAX))
+            # The node adds the durations to its own time. Version 0.4 reads only the times.
+            wire.delay_ms = math.ceil(1000 * _check.seconds("delay", delay, 0, _DELAY_MAX))
+            wire.deliver_at_ms = now + wire.delay_ms
         if ttl is not None and expire_after is not None:
             raise _check.invalid("ttl", ttl, "None, because it is another name for expire_after")
         if (expiry := expire_after if ttl is None else ttl) is not None:
             option = "expire_after" if ttl is None else "ttl"
-            wire.expire_at_ms = now + math.ceil(1000 * _check.seconds(option, expiry, high=_DELAY_MAX))
+            wire.expire_after_ms = math.ceil(1000 * _check.seconds(option, expiry, high=_DELAY_MAX))
+            wire.expire_at_ms = now + wire.expire_after_ms
             if wire.expire_at_ms <= wire.deliver_at_ms:
                 raise _check.invalid(option, expiry, f"more than the delay of {delay}, because both start now")
         if _tracing.has_context() or headers is not None or routing_key is not None:

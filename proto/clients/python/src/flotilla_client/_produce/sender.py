@@ -30,6 +30,7 @@ class Shared:
         self.session = session
         self.compression = compression
         self.schema_id: int | None = None
+        self.sends_jobs = False
         self.throttled_until = 0.0
         self.transaction: TransactionContext | None = None
         # Why the transaction cannot be committed. No further batch is sent for it.
@@ -101,6 +102,7 @@ class Sender:
             partition=self._target.partition,
             batch=_codec.encode([batch.records[index] for index in part], batch.timestamp, self._shared.compression),
             expected_offset=batch.expected_offset,
+            jobs=self._shared.sends_jobs,
         )
         if self._shared.schema_id is not None:
             request.batch.schema_id = self._shared.schema_id
@@ -132,6 +134,7 @@ class Sender:
                         raise
                 elif not (error.retriable or error.outcome_unknown):
                     raise
+                self._shared.session.outcomes.note_retry(batch, error)
                 await backoff.wait(error)
 
     async def _prepare(self, deadline: float) -> None:

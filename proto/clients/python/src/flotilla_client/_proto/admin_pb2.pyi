@@ -69,7 +69,7 @@ class CheckTopicUsageRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., trim: bool = ..., deliver_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
 
 class TopicConfig(_message.Message):
-    __slots__ = ("retention", "retention_bytes", "cleanup", "flush", "max_batch_bytes", "dedup_window", "schema_subject", "schema_check", "trace_sample_ratio", "max_backlog", "tombstone_retention", "min_compaction_lag", "max_retention_delay", "schema_framing", "schema_message", "schema_extra_subjects", "local_retention", "local_retention_bytes", "archive")
+    __slots__ = ("retention", "retention_bytes", "cleanup", "flush", "max_batch_bytes", "dedup_window", "schema_subject", "schema_check", "trace_sample_ratio", "max_backlog", "tombstone_retention", "min_compaction_lag", "max_retention_delay", "schema_framing", "schema_message", "schema_extra_subjects", "local_retention", "local_retention_bytes", "archive", "partitioner")
     class Cleanup(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CLEANUP_UNSPECIFIED: _ClassVar[TopicConfig.Cleanup]
@@ -104,6 +104,16 @@ class TopicConfig(_message.Message):
     SCHEMA_FRAMING_UNSPECIFIED: TopicConfig.SchemaFraming
     SCHEMA_FRAMING_PREFIX: TopicConfig.SchemaFraming
     SCHEMA_FRAMING_BATCH: TopicConfig.SchemaFraming
+    class Partitioner(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        PARTITIONER_UNSPECIFIED: _ClassVar[TopicConfig.Partitioner]
+        PARTITIONER_MURMUR2: _ClassVar[TopicConfig.Partitioner]
+        PARTITIONER_CRC32: _ClassVar[TopicConfig.Partitioner]
+        PARTITIONER_ANY: _ClassVar[TopicConfig.Partitioner]
+    PARTITIONER_UNSPECIFIED: TopicConfig.Partitioner
+    PARTITIONER_MURMUR2: TopicConfig.Partitioner
+    PARTITIONER_CRC32: TopicConfig.Partitioner
+    PARTITIONER_ANY: TopicConfig.Partitioner
     RETENTION_FIELD_NUMBER: _ClassVar[int]
     RETENTION_BYTES_FIELD_NUMBER: _ClassVar[int]
     CLEANUP_FIELD_NUMBER: _ClassVar[int]
@@ -123,6 +133,7 @@ class TopicConfig(_message.Message):
     LOCAL_RETENTION_FIELD_NUMBER: _ClassVar[int]
     LOCAL_RETENTION_BYTES_FIELD_NUMBER: _ClassVar[int]
     ARCHIVE_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONER_FIELD_NUMBER: _ClassVar[int]
     retention: _duration_pb2.Duration
     retention_bytes: int
     cleanup: TopicConfig.Cleanup
@@ -142,7 +153,8 @@ class TopicConfig(_message.Message):
     local_retention: _duration_pb2.Duration
     local_retention_bytes: int
     archive: bool
-    def __init__(self, retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ..., tombstone_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., min_compaction_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retention_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_framing: _Optional[_Union[TopicConfig.SchemaFraming, str]] = ..., schema_message: _Optional[str] = ..., schema_extra_subjects: _Optional[str] = ..., local_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., local_retention_bytes: _Optional[int] = ..., archive: bool = ...) -> None: ...
+    partitioner: TopicConfig.Partitioner
+    def __init__(self, retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ..., tombstone_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., min_compaction_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retention_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_framing: _Optional[_Union[TopicConfig.SchemaFraming, str]] = ..., schema_message: _Optional[str] = ..., schema_extra_subjects: _Optional[str] = ..., local_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., local_retention_bytes: _Optional[int] = ..., archive: bool = ..., partitioner: _Optional[_Union[TopicConfig.Partitioner, str]] = ...) -> None: ...
 
 class PartitionState(_message.Message):
     __slots__ = ("topic", "partition", "leader_node_id", "leader_epoch", "replicas", "log_start_offset", "last_stable_offset", "high_watermark", "log_end_offset", "size_bytes", "compaction", "remote_end_offset")

@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ProduceRequest(_message.Message):
-    __slots__ = ("correlation_id", "topic", "partition", "batch", "timeout_ms", "transactional_id", "expected_offset", "traceparent", "tracestate", "topic_id")
+    __slots__ = ("correlation_id", "topic", "partition", "batch", "timeout_ms", "transactional_id", "expected_offset", "traceparent", "tracestate", "topic_id", "jobs")
     CORRELATION_ID_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
@@ -19,6 +19,7 @@ class ProduceRequest(_message.Message):
     TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
     TRACESTATE_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    JOBS_FIELD_NUMBER: _ClassVar[int]
     correlation_id: int
     topic: str
     partition: int
@@ -29,7 +30,8 @@ class ProduceRequest(_message.Message):
     traceparent: str
     tracestate: str
     topic_id: str
-    def __init__(self, correlation_id: _Optional[int] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., batch: _Optional[_Union[_records_pb2.RecordBatch, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., transactional_id: _Optional[str] = ..., expected_offset: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., topic_id: _Optional[str] = ...) -> None: ...
+    jobs: bool
+    def __init__(self, correlation_id: _Optional[int] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., batch: _Optional[_Union[_records_pb2.RecordBatch, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., transactional_id: _Optional[str] = ..., expected_offset: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., topic_id: _Optional[str] = ..., jobs: bool = ...) -> None: ...
 
 class ProduceResponse(_message.Message):
     __slots__ = ("correlation_id", "error", "partition", "base_offset", "log_append_time", "log_start_offset", "duplicate", "record_errors", "throttle_time_ms")

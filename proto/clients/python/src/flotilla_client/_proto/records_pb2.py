@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$flotilla_client/_proto/records.proto\x12\x12\x66lotilla_client.v1\"2\n\x0eTopicPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\"I\n\x0fTopicPartitions\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".flotilla_client.v1.TopicPartition\"$\n\x06Header\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\"\xb4\x02\n\x06Record\x12\x19\n\x0coffset_delta\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\x17\n\x0ftimestamp_delta\x18\x02 \x01(\x03\x12\x10\n\x03key\x18\x03 \x01(\x0cH\x01\x88\x01\x01\x12\x12\n\x05value\x18\x04 \x01(\x0cH\x02\x88\x01\x01\x12+\n\x07headers\x18\x05 \x03(\x0b\x32\x1a.flotilla_client.v1.Header\x12\x17\n\nmessage_id\x18\x06 \x01(\tH\x03\x88\x01\x01\x12\x1a\n\rdeliver_at_ms\x18\x07 \x01(\x03H\x04\x88\x01\x01\x12\x19\n\x0c\x65xpire_at_ms\x18\x08 \x01(\x03H\x05\x88\x01\x01\x42\x0f\n\r_offset_deltaB\x06\n\x04_keyB\x08\n\x06_valueB\r\n\x0b_message_idB\x10\n\x0e_deliver_at_msB\x0f\n\r_expire_at_ms\"6\n\x07Records\x12+\n\x07records\x18\x01 \x03(\x0b\x32\x1a.flotilla_client.v1.Record\"\xba\x03\n\x0bRecordBatch\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x03\x12\x14\n\x0cleader_epoch\x18\x02 \x01(\x03\x12\x14\n\x0crecord_count\x18\x03 \x01(\x05\x12\x16\n\x0e\x62\x61se_timestamp\x18\x04 \x01(\x03\x12\x18\n\x0bproducer_id\x18\x05 \x01(\x03H\x01\x88\x01\x01\x12\x1b\n\x0eproducer_epoch\x18\x06 \x01(\x03H\x02\x88\x01\x01\x12\x1a\n\rbase_sequence\x18\x07 \x01(\x03H\x03\x88\x01\x01\x12\x15\n\rtransactional\x18\x08 \x01(\x08\x12\x34\n\x0b\x63ompression\x18\t \x01(\x0e\x32\x1f.flotilla_client.v1.Compression\x12\x13\n\x06\x63rc32c\x18\n \x01(\x07H\x04\x88\x01\x01\x12\x11\n\x07records\x18\x0b \x01(\x0cH\x00\x12\x1c\n\x12\x63ompressed_records\x18\x0c \x01(\x0cH\x00\x12\x16\n\tschema_id\x18\r \x01(\x05H\x05\x88\x01\x01\x42\x06\n\x04\x62odyB\x0e\n\x0c_producer_idB\x11\n\x0f_producer_epochB\x10\n\x0e_base_sequenceB\t\n\x07_crc32cB\x0c\n\n_schema_id*U\n\x0b\x43ompression\x12\x1b\n\x17\x43OMPRESSION_UNSPECIFIED\x10\x00\x12\x13\n\x0f\x43OMPRESSION_LZ4\x10\x01\x12\x14\n\x10\x43OMPRESSION_ZSTD\x10\x02*{\n\x0eIsolationLevel\x12\x1f\n\x1bISOLATION_LEVEL_UNSPECIFIED\x10\x00\x12\"\n\x1eISOLATION_LEVEL_READ_COMMITTED\x10\x01\x12$\n ISOLATION_LEVEL_READ_UNCOMMITTED\x10\x02\x42)\n\x0b\x66lotilla.v1Z\x0c./flotillapb\xaa\x02\x0b\x46lotilla.V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$flotilla_client/_proto/records.proto\x12\x12\x66lotilla_client.v1\"2\n\x0eTopicPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\"I\n\x0fTopicPartitions\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".flotilla_client.v1.TopicPartition\"$\n\x06Header\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\"\x8a\x03\n\x06Record\x12\x19\n\x0coffset_delta\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\x17\n\x0ftimestamp_delta\x18\x02 \x01(\x03\x12\x10\n\x03key\x18\x03 \x01(\x0cH\x01\x88\x01\x01\x12\x12\n\x05value\x18\x04 \x01(\x0cH\x02\x88\x01\x01\x12+\n\x07headers\x18\x05 \x03(\x0b\x32\x1a.flotilla_client.v1.Header\x12\x17\n\nmessage_id\x18\x06 \x01(\tH\x03\x88\x01\x01\x12\x1a\n\rdeliver_at_ms\x18\x07 \x01(\x03H\x04\x88\x01\x01\x12\x19\n\x0c\x65xpire_at_ms\x18\x08 \x01(\x03H\x05\x88\x01\x01\x12\x15\n\x08\x64\x65lay_ms\x18\t \x01(\x03H\x06\x88\x01\x01\x12\x1c\n\x0f\x65xpire_after_ms\x18\n \x01(\x03H\x07\x88\x01\x01\x42\x0f\n\r_offset_deltaB\x06\n\x04_keyB\x08\n\x06_valueB\r\n\x0b_message_idB\x10\n\x0e_deliver_at_msB\x0f\n\r_expire_at_msB\x0b\n\t_delay_msB\x12\n\x10_expire_after_ms\"6\n\x07Records\x12+\n\x07records\x18\x01 \x03(\x0b\x32\x1a.flotilla_client.v1.Record\"\xba\x03\n\x0bRecordBatch\x12\x13\n\x0b\x62\x61se_offset\x18\x01 \x01(\x03\x12\x14\n\x0cleader_epoch\x18\x02 \x01(\x03\x12\x14\n\x0crecord_count\x18\x03 \x01(\x05\x12\x16\n\x0e\x62\x61se_timestamp\x18\x04 \x01(\x03\x12\x18\n\x0bproducer_id\x18\x05 \x01(\x03H\x01\x88\x01\x01\x12\x1b\n\x0eproducer_epoch\x18\x06 \x01(\x03H\x02\x88\x01\x01\x12\x1a\n\rbase_sequence\x18\x07 \x01(\x03H\x03\x88\x01\x01\x12\x15\n\rtransactional\x18\x08 \x01(\x08\x12\x34\n\x0b\x63ompression\x18\t \x01(\x0e\x32\x1f.flotilla_client.v1.Compression\x12\x13\n\x06\x63rc32c\x18\n \x01(\x07H\x04\x88\x01\x01\x12\x11\n\x07records\x18\x0b \x01(\x0cH\x00\x12\x1c\n\x12\x63ompressed_records\x18\x0c \x01(\x0cH\x00\x12\x16\n\tschema_id\x18\r \x01(\x05H\x05\x88\x01\x01\x42\x06\n\x04\x62odyB\x0e\n\x0c_producer_idB\x11\n\x0f_producer_epochB\x10\n\x0e_base_sequenceB\t\n\x07_crc32cB\x0c\n\n_schema_id*U\n\x0b\x43ompression\x12\x1b\n\x17\x43OMPRESSION_UNSPECIFIED\x10\x00\x12\x13\n\x0f\x43OMPRESSION_LZ4\x10\x01\x12\x14\n\x10\x43OMPRESSION_ZSTD\x10\x02*{\n\x0eIsolationLevel\x12\x1f\n\x1bISOLATION_LEVEL_UNSPECIFIED\x10\x00\x12\"\n\x1eISOLATION_LEVEL_READ_COMMITTED\x10\x01\x12$\n ISOLATION_LEVEL_READ_UNCOMMITTED\x10\x02\x42)\n\x0b\x66lotilla.v1Z\x0c./flotillapb\xaa\x02\x0b\x46lotilla.V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -22,10 +22,10 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'flotilla_client._proto.reco
 if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['DESCRIPTOR']._options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013flotilla.v1Z\014./flotillapb\252\002\013Flotilla.V1'
-  _globals['_COMPRESSION']._serialized_start=1037
-  _globals['_COMPRESSION']._serialized_end=1122
-  _globals['_ISOLATIONLEVEL']._serialized_start=1124
-  _globals['_ISOLATIONLEVEL']._serialized_end=1247
+  _globals['_COMPRESSION']._serialized_start=1123
+  _globals['_COMPRESSION']._serialized_end=1208
+  _globals['_ISOLATIONLEVEL']._serialized_start=1210
+  _globals['_ISOLATIONLEVEL']._serialized_end=1333
   _globals['_TOPICPARTITION']._serialized_start=60
   _globals['_TOPICPARTITION']._serialized_end=110
   _globals['_TOPICPARTITIONS']._serialized_start=112
@@ -33,9 +33,9 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_HEADER']._serialized_start=187
   _globals['_HEADER']._serialized_end=223
   _globals['_RECORD']._serialized_start=226
-  _globals['_RECORD']._serialized_end=534
-  _globals['_RECORDS']._serialized_start=536
-  _globals['_RECORDS']._serialized_end=590
-  _globals['_RECORDBATCH']._serialized_start=593
-  _globals['_RECORDBATCH']._serialized_end=1035
+  _globals['_RECORD']._serialized_end=620
+  _globals['_RECORDS']._serialized_start=622
+  _globals['_RECORDS']._serialized_end=676
+  _globals['_RECORDBATCH']._serialized_start=679
+  _globals['_RECORDBATCH']._serialized_end=1121
 # @@protoc_insertion_point(module_scope)

@@ -47,7 +47,7 @@ class Header(_message.Message):
     def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class Record(_message.Message):
-    __slots__ = ("offset_delta", "timestamp_delta", "key", "value", "headers", "message_id", "deliver_at_ms", "expire_at_ms")
+    __slots__ = ("offset_delta", "timestamp_delta", "key", "value", "headers", "message_id", "deliver_at_ms", "expire_at_ms", "delay_ms", "expire_after_ms")
     OFFSET_DELTA_FIELD_NUMBER: _ClassVar[int]
     TIMESTAMP_DELTA_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -56,6 +56,8 @@ class Record(_message.Message):
     MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
     DELIVER_AT_MS_FIELD_NUMBER: _ClassVar[int]
     EXPIRE_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRE_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
     offset_delta: int
     timestamp_delta: int
     key: bytes
@@ -64,7 +66,9 @@ class Record(_message.Message):
     message_id: str
     deliver_at_ms: int
     expire_at_ms: int
-    def __init__(self, offset_delta: _Optional[int] = ..., timestamp_delta: _Optional[int] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., message_id: _Optional[str] = ..., deliver_at_ms: _Optional[int] = ..., expire_at_ms: _Optional[int] = ...) -> None: ...
+    delay_ms: int
+    expire_after_ms: int
+    def __init__(self, offset_delta: _Optional[int] = ..., timestamp_delta: _Optional[int] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., message_id: _Optional[str] = ..., deliver_at_ms: _Optional[int] = ..., expire_at_ms: _Optional[int] = ..., delay_ms: _Optional[int] = ..., expire_after_ms: _Optional[int] = ...) -> None: ...
 
 class Records(_message.Message):
     __slots__ = ("records",)

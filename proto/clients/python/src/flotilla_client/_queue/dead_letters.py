@@ -19,13 +19,15 @@ _OFFSETS_PER_REQUEST = 1000
 _CAUSES = {number: name.removeprefix("CAUSE_") for name, number in pb.DeadLetter.Cause.items()}
 
 
-async def list_all(session: Session, topic: str, group: str | None, expression: str | None, limit: int) -> list[DeadLetter]:
+async def list_all(
+    session: Session, topic: str, group: str | None, expression: str | None, limit: int | None
+) -> list[DeadLetter]:
     request = pb.ListDeadLettersRequest(
         group_id=_check.queue_group(group, [topic]),
         topic=_check.name("topic", topic),
         filter=_check.optional_text("filter", expression),
     )
-    _check.integer("limit", limit, 1)
+    limit = _check.INT64_MAX if limit is None else _check.integer("limit", limit, 1)
     await session.routes.lookup(topic)
     letters: list[DeadLetter] = []
     while True:
