@@ -43,8 +43,8 @@ async fn warns(text: &str, run: impl Fn() -> Ended) {
 async fn a_job_outlasts_its_retention_and_its_leader() {
     let mut cluster = Cluster::start(3, SETTINGS).await;
     flotilla(&cluster, "topic create t --retention 1s", "").succeeded();
-    let produce = || flotilla(&cluster, "produce t --deliver-after 2s", "");
-    warns("only a queue group keeps records longer", produce).await;
+    let refused = flotilla(&cluster, "produce t --deliver-after 2s", "job\n");
+    assert!(refused.code != Some(0) && refused.errors.contains("no queue group to keep it"), "{refused:?}");
     flotilla(&cluster, "queue create t -g g", "").succeeded();
     flotilla(&cluster, "produce t --deliver-after 2s", "job\n").succeeded();
     until_stats(&cluster, "past_retention", 1).await;

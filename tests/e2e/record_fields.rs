@@ -44,7 +44,7 @@ async fn every_field_survives_copies_queues_and_dead_letters() {
 #[tokio::test(flavor = "multi_thread")]
 async fn input_without_an_effect_is_reported() {
     let cluster = Cluster::start(1, "").await;
-    flotilla(&cluster, "topic create plain", "").succeeded();
+    flotilla(&cluster, "topic create plain --dedup-window 0", "").succeeded();
     flotilla(&cluster, "topic create spread -p 6 --dedup-window 10m", "").succeeded();
     for (line, warning) in [
         (r"produce plain -f %i,%v\n", "has no deduplication window"),

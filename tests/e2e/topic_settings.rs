@@ -81,9 +81,9 @@ const CASES: &[Case] = &[
         flag: "dedup-window",
         valid: ("60s", "\"1m\""),
         stored: "000000013c000000000000000000000000",
-        default: "null",
-        resets: &["0", "0s"],
-        bounds: ["1s", "7d"],
+        default: "\"5m\"",
+        resets: &["5m"],
+        bounds: ["0", "7d"],
         outside: &[
             (Value::Duration(Duration::from_millis(999)), "999ms, expected 1s to 7 days, or 0 for none"),
             (Value::Duration(Duration::from_secs(604_860)), "10081m, expected 1s to 7 days, or 0 for none"),
@@ -266,6 +266,16 @@ const CASES: &[Case] = &[
         bounds: ["false", "true"],
         outside: &[],
         invalid: &[("no", "expected true or false")],
+    },
+    Case {
+        flag: "partitioner",
+        valid: ("crc32", "\"crc32\""),
+        stored: "02120000000000000000000000000000000000000000000101",
+        default: "\"murmur2\"",
+        resets: &["murmur2"],
+        bounds: ["crc32", "any"],
+        outside: &[],
+        invalid: &[("fnv", "expected murmur2, crc32 or any")],
     },
 ];
 

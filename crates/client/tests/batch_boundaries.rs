@@ -86,7 +86,8 @@ async fn produce(
     for text in input.split(' ') {
         deliveries.push(producer.send_to(TOPIC, P0, record(text)).await.unwrap());
     }
-    producer.close().await.unwrap();
+    // The deliveries have each failure.
+    producer.close().await.ok();
     Ok(outcomes(deliveries).await)
 }
 

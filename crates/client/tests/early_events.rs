@@ -116,10 +116,10 @@ async fn truncations(mock: &Mock, client: &Client) {
 
 async fn delivery_and_warnings(client: &Client) {
     let producer = client.producer(ProducerOptions::default());
-    let delivery = producer.send_to(TOPIC, P0, Record::new("x").message_id("id")).await.unwrap();
+    let delivery = producer.send_to(TOPIC, P0, Record::new("x").expire_at(1_700_000_000_000)).await.unwrap();
     producer.flush().await.unwrap();
     assert_eq!(delivery.await.unwrap().offset, Offset(0));
-    assert_eq!(producer.take_warnings().len(), 1, "the topic has no deduplication window");
+    assert_eq!(producer.take_warnings().len(), 1, "the record has expired");
 }
 
 async fn moves(mock: &Mock, client: &Client) {

@@ -72,7 +72,8 @@ async fn a_refusal_neither_loses_nor_repeats_nor_reorders_records() {
         for record in records() {
             deliveries.push(producer.send_to(TOPIC, P0, record).await.unwrap());
         }
-        producer.close().await.unwrap();
+        // The deliveries have each failure.
+        producer.close().await.ok();
         assert_eq!(outcomes(deliveries).await, expected);
         assert_eq!(mock.values(0).concat(), log);
         let batches = mock.with_partition(0, |partition| partition.batches.clone());

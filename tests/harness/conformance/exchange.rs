@@ -70,7 +70,9 @@ impl Sample {
 pub(super) async fn run(driver: &Driver, cluster: &mut Cluster) {
     let endpoints = cluster.endpoints();
     for topic in [FROM_RUST, FROM_DRIVER] {
-        Wire::to(&endpoints[0]).create_topic(topic, PARTITIONS as i32, 3, v1::TopicConfig::default()).await;
+        // The same samples are sent with each codec.
+        let config = v1::TopicConfig { dedup_window: Some(Default::default()), ..v1::TopicConfig::default() };
+        Wire::to(&endpoints[0]).create_topic(topic, PARTITIONS as i32, 3, config).await;
     }
     let rust = client(cluster).await;
     let samples = samples();

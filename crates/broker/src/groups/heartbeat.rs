@@ -71,9 +71,9 @@ impl GroupCoordinator {
         if !supports_filter && let Some(Assignment { filter: Some(filter), .. }) = &response.assignment {
             return Err(Box::pin(self.evict_unfiltered(&shard, &key, filter)).await);
         }
-        if start_at_end {
+        if response.assignment.is_some() {
             // Boxed, so that held heartbeats stay small.
-            Box::pin(self.store_first_offsets(&shard, &key, &mut response)).await?;
+            Box::pin(self.store_first_offsets(&shard, &key, &mut response, start_at_end)).await?;
         }
         Ok(response)
     }

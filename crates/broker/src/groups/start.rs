@@ -1,6 +1,9 @@
-//! Start offsets for members that set `start_at_end`.
+//! Stores the offsets at which a group starts.
 //!
-//! A missing offset can mean that the group is new to a topic, or that the partition is new to the group. Only the
+//! A member commits nothing in an empty partition, so its start is stored. The group would otherwise not notice if later records
+//! were deleted before it has read them.
+//!
+//! For members that set `start_at_end`, a missing offset can mean that the group is new to a topic, or that the partition is new to the group. Only the
 //! first starts at the end. The coordinator separates the two by storing offsets:
 //!
 //! 1. Before a subscription takes effect, it stores the end of every partition of each topic that the group starts to
@@ -25,6 +28,9 @@ use flotilla_types::{Failure, GroupEpoch, GroupId, NodeId, Offset, PartitionId, 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::{Mutex, OwnedMutexGuard};
+
+/// An assignment does not wait longer for a leader to report whether its partition is empty.
+const EMPTY_CHECK_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(250);
 
 /// One lock per coordinator, held from the check for missing offsets until they are stored. Without it, concurrent
 /// heartbeats could overwrite an offset from which a member already reads.
@@ -81,12 +87,13 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// Step 2, for the assignment in `response`.
+    /// Step 2, for the assignment in `response`. Without `start_at_end`, it applies only to empty partitions.
     pub(super) async fn store_first_offsets(
         &self,
         shard: &Shard,
         key: &MemberKey,
         response: &mut HeartbeatAnswer,
+        start_at_end: bool,
     ) -> Result<(), Error> {
         let epoch = GroupEpoch(response.member_epoch);
         let Some(assignment) = &mut response.assignment else { return Ok(()) };
@@ -101,7 +108,7 @@ impl GroupCoordinator {
             .filter_map(|entry| route_of(&routes, entry))
             .map(bounds_query)
             .collect();
-        let ends = self.ends(queries).await;
+        let ends = self.ends_within(queries, (!start_at_end).then_some(EMPTY_CHECK_TIMEOUT)).await;
         let _lock = self.local.start_locks.lock(shard.id()).await;
         let offsets = look(shard, |groups| {
             let group = groups.get(&key.group);
@@ -113,6 +120,9 @@ impl GroupCoordinator {
                 } else if groups.pending(&key.group, topic, partition).is_none() {
                     // A partition that was just created has no leader yet, and starts at 0.
                     let end = route_of(&routes, entry).and_then(|placed| ends.get(&placed.shard));
+                    if !start_at_end && end.is_none_or(|end| end.log_start < end.last_stable) {
+                        continue;
+                    }
                     let first = end.map_or(0, |end| end.log_start);
                     entry.committed = Some(first);
                     offsets.push(start_offset(topic, partition, first));

@@ -5,7 +5,7 @@ use crate::health::Status;
 use crate::testing::{Cluster, Node, batch_of, body, config, context, create, record};
 use crate::{Broker, Config, produce};
 use flotilla_types::topic::{Cleanup, Retention, TopicSettings};
-use flotilla_types::{Compression, FeatureLevel, LevelRange, NodeId, Offset, PartitionId, TopicName};
+use flotilla_types::{Compression, FeatureLevel, NodeId, Offset, PartitionId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -142,20 +142,5 @@ async fn a_message_id_outlives_its_record_until_the_end_of_its_window() {
             assert_eq!(shard.read(|state| state.partition().unwrap().message_ids().len()), 0, "{name}");
         }
         assert!(!append(broker, &topic, 0).await.duplicate, "{name}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_window_beyond_the_retention_is_reported_only_if_ids_expire_with_their_records() {
-    for (level, warnings) in [(FeatureLevel::KAFKA_GROUPS, 1), (FeatureLevel::V0_2, 0)] {
-        let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(level)); 3], |_| {}).await;
-        cluster.until("the feature level", |all| all.brokers().all(|broker| broker.has_level(level))).await;
-        let broker = cluster.broker(NodeId(1));
-        let config = TopicSettings { dedup_window: Some(SHORT * 10), ..by_time(Retention::For(SHORT)) };
-        let topic =
-            broker.create_topic(&context(), CreateTopic { config, ..create("orders") }).await.unwrap();
-        let found = broker.topic_warnings(&context(), &topic, None).await;
-        let count = found.iter().filter(|text| text.contains("30s is longer than retention 3s")).count();
-        assert_eq!(count, warnings, "level {level}: {found:?}");
     }
 }

@@ -34,7 +34,7 @@ macro_rules! rows {
 }
 
 const ROWS: &[(&str, Program, &str)] = rows! {
-    kafka_share_defaults => "copies []",
+    kafka_share_defaults => "copies [true]",
     kafka_acl_operations => "produce 29",
     inherited_quota_rates => "fetch rate 30",
     password_keeps_connections => "sends true",

@@ -48,8 +48,8 @@ enum OptIn {
     QueueCreate,
     ConfigBefore(GroupConfig),
     ConfigAfter(GroupConfig),
-    /// Sets this setting to true.
-    Setting(&'static str),
+    /// Sets this setting to false.
+    Disable(&'static str),
 }
 
 fn group_id() -> GroupId {
@@ -212,8 +212,8 @@ impl Consumer {
         consumer.subscribe(&[TOPIC]).await;
         match opt_in {
             OptIn::ConfigAfter(config) => consumer.configure(config).await,
-            OptIn::Setting(setting) => {
-                let changes = vec![Setting::parse(setting, Some("true")).unwrap()];
+            OptIn::Disable(setting) => {
+                let changes = vec![Setting::parse(setting, Some("false")).unwrap()];
                 broker.change_queue_settings(&context, &group_id(), changes).await.unwrap();
             }
             _ => {}

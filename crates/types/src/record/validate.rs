@@ -151,9 +151,15 @@ mod tests {
 
     #[test]
     fn known_fields_must_have_their_wire_type() {
-        let numeric =
-            [field::OFFSET_DELTA, field::TIMESTAMP_DELTA, field::DELIVER_AT_MS, field::EXPIRE_AT_MS];
-        for number in 1..=9u8 {
+        let numeric = [
+            field::OFFSET_DELTA,
+            field::TIMESTAMP_DELTA,
+            field::DELIVER_AT_MS,
+            field::EXPIRE_AT_MS,
+            field::DELAY_MS,
+            field::EXPIRE_AFTER_MS,
+        ];
+        for number in 1..=11u8 {
             for (wire_type, len) in [(0, 1), (1, 8), (2, 1), (5, 4)] {
                 let encoded = [vec![(number << 3) | wire_type], vec![0; len]].concat();
                 let in_header = (number <= 2 && wire_type != 2).then_some(WRONG_WIRE_TYPE);
@@ -161,7 +167,7 @@ mod tests {
                 let declared = if numeric.contains(&u64::from(number)) { 0 } else { 2 };
                 // A well-formed offset delta has its own error.
                 if (number, wire_type) != (1, 0) {
-                    let in_record = (number <= 8 && wire_type != declared).then_some(WRONG_WIRE_TYPE);
+                    let in_record = (number <= 10 && wire_type != declared).then_some(WRONG_WIRE_TYPE);
                     assert_eq!(rejection(&encoded), in_record, "{encoded:x?}");
                 }
             }
@@ -174,12 +180,12 @@ mod tests {
         add_number(&mut largest, (1 << 29) - 1, -1);
         let cases: [(&[u8], _); 7] = [
             (&largest, None),
-            (b"\x4a\x80\x80\x80\x80\x00", None),
-            (b"\x4a\x80\x80\x80\x80\x80\x00", Some("a length of more than 32 bits")),
+            (b"\x5a\x80\x80\x80\x80\x00", None),
+            (b"\x5a\x80\x80\x80\x80\x80\x00", Some("a length of more than 32 bits")),
             (b"\x80\x80\x80\x80\x10\x00", Some("a tag of more than 32 bits")),
             (b"\xc8\x80\x80\x80\x80\x00\x00", Some("a tag of more than 32 bits")),
-            (b"\x48\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02", Some("a number of more than 64 bits")),
-            (b"\x4a\x01", Some("truncated data")),
+            (b"\x58\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02", Some("a number of more than 64 bits")),
+            (b"\x5a\x01", Some("truncated data")),
         ];
         for (encoded, expected) in cases {
             let in_body = walk(encoded, 0, &mut |_, _: &[u8]| ()).err().map(reason);

@@ -192,7 +192,7 @@ async fn a_delay_without_a_queue_group_and_a_new_group_cause_warnings() {
                     .send_warnings(&context(), &orders(), &delayed)
                     .await
                     .concat()
-                    .contains("not within the retention"),
+                    .contains("apply only to queue groups"),
                 is_missing
             );
             assert_eq!(

@@ -194,7 +194,12 @@ async fn churn(node: &Node, topic: &TopicName, period: u64) {
 #[tokio::test(start_paused = true)]
 async fn state_stops_growing_in_a_year_of_short_lived_clients() {
     const PERIODS: u64 = 60;
-    let (node, topic) = start(|config| (config.producers_max, config.transactions.ids_max) = (10, 10)).await;
+    let (node, topic) = start(|config| {
+        (config.producers_max, config.transactions.ids_max) = (10, 10);
+        // Otherwise, only a full coordinator removes groups.
+        config.groups.offsets_expiry = Duration::from_secs(7 * 24 * 3600);
+    })
+    .await;
     let mut sizes = Vec::new();
     for period in 0..PERIODS {
         churn(&node, &topic, period).await;

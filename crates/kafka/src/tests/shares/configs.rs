@@ -19,8 +19,8 @@ async fn configs_are_validated_and_read_back() {
     for (key, value) in [
         ("share.delivery.count.limit", "7"),
         ("share.release.backoff.mode", "off"),
-        ("share.retention.hold.enable", "false"),
-        ("errors.deadletterqueue.enable", "false"),
+        ("share.retention.hold.enable", "true"),
+        ("errors.deadletterqueue.enable", "true"),
     ] {
         assert_eq!(config_value(&mut consumer.client, key).await, value, "{key}");
     }

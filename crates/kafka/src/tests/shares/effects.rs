@@ -1,11 +1,12 @@
-//! A share group affects its topics only if it opts in: retention, dead letters and compaction.
+//! A share group holds retention and keeps dead letters unless it opts out, or its topic is compacted.
 
 use super::*;
 use crate::tests::compaction::{compact, keyed};
 use flotilla_types::record::kafka::testing::framed;
 
 const HOLD: GroupConfig = ("share.retention.hold.enable", "true");
-const LETTERS: GroupConfig = ("errors.deadletterqueue.enable", "true");
+const NO_HOLD: GroupConfig = (HOLD.0, "false");
+const NO_LETTERS: GroupConfig = ("errors.deadletterqueue.enable", "false");
 const LETTER_TOPIC: GroupConfig = ("errors.deadletterqueue.topic.name", "dead");
 
 impl Consumer {
@@ -31,14 +32,13 @@ impl Consumer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retention_waits_only_for_a_group_that_opts_in() {
+async fn retention_waits_unless_the_group_opts_out() {
     for (opt_in, start) in [
-        (OptIn::Nothing, 5),
-        (OptIn::ConfigBefore(LETTERS), 5),
+        (OptIn::Nothing, 0),
+        (OptIn::ConfigBefore(NO_LETTERS), 0),
         (OptIn::QueueCreate, 0),
-        (OptIn::ConfigBefore(HOLD), 0),
-        (OptIn::ConfigAfter(HOLD), 0),
-        (OptIn::Setting("hold_retention"), 0),
+        (OptIn::ConfigBefore(NO_HOLD), 5),
+        (OptIn::ConfigAfter(NO_HOLD), 5),
     ] {
         let mut consumer = Consumer::from_start_with(opt_in).await;
         assert_eq!(consumer.alter_topic("retention.ms", "2000").await, 0);
@@ -58,14 +58,14 @@ async fn retention_waits_only_for_a_group_that_opts_in() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rejected_record_is_stored_only_for_a_group_that_opts_in() {
+async fn a_rejected_record_is_stored_unless_the_group_opts_out() {
     for (opt_in, created) in [
-        (OptIn::Nothing, None),
-        (OptIn::ConfigBefore(HOLD), None),
+        (OptIn::Nothing, Some("orders.workers.dlq")),
+        (OptIn::ConfigBefore(NO_HOLD), Some("orders.workers.dlq")),
         (OptIn::QueueCreate, Some("orders.workers.dlq")),
-        (OptIn::ConfigBefore(LETTERS), Some("orders.workers.dlq")),
-        (OptIn::ConfigAfter(LETTERS), Some("orders.workers.dlq")),
-        (OptIn::Setting("dead_letters"), Some("orders.workers.dlq")),
+        (OptIn::ConfigBefore(NO_LETTERS), None),
+        (OptIn::ConfigAfter(NO_LETTERS), None),
+        (OptIn::Disable("dead_letters"), None),
         (OptIn::ConfigBefore(LETTER_TOPIC), Some("dead")),
         (OptIn::ConfigAfter(LETTER_TOPIC), Some("dead")),
     ] {
