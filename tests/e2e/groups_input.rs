@@ -157,7 +157,8 @@ async fn offsets_that_cannot_be() {
     let a = first.member_epoch;
     let entries = first.assignment.expect("all partitions").entries;
     assert_eq!(entries.len(), 2);
-    assert!(entries.iter().all(|e| e.committed_offset.is_none()), "nothing is committed, and it is said so");
+    let starts: Vec<_> = entries.iter().map(|e| e.committed_offset).collect();
+    assert_eq!(starts, [None, Some(0)], "only the start of the empty partition is stored");
     // A second member without partitions of its own, for a has not given any up.
     let b = wire.groups.heartbeat(join("b", orders())).await.expect("joins").into_inner().member_epoch;
 
@@ -233,7 +234,7 @@ async fn offsets_that_cannot_be() {
     for (what, mut request, reason, action) in single {
         // Beside a good one, which is stored all the same.
         let good = request.member_id == "a";
-        request.offsets.extend(good.then(|| at(1, 0)));
+        request.offsets.extend(good.then(|| OffsetCommit { metadata: "good".to_owned(), ..at(1, 0) }));
         let errors = wire.groups.commit_offsets(request).await.expect(what).into_inner().errors;
         let found: Vec<_> =
             errors.iter().filter_map(|e| e.error.as_ref()).map(|e| (e.reason(), e.action())).collect();
@@ -241,8 +242,9 @@ async fn offsets_that_cannot_be() {
     }
     let request = v1::FetchOffsetsRequest { group_id: GROUP.to_owned(), ..Default::default() };
     let offsets = wire.groups.fetch_offsets(request.clone()).await.expect("offsets").into_inner().offsets;
-    let kept: Vec<_> = offsets.iter().map(|o| (o.partition, o.committed_offset)).collect();
-    assert_eq!(kept, [(1, 0)], "of all these, only the good ones were stored");
+    let kept: Vec<_> =
+        offsets.iter().map(|o| (o.partition, o.committed_offset, o.metadata.as_str())).collect();
+    assert_eq!(kept, [(1, 0, "good")], "of all these, only the good ones were stored");
 
     let stale = v1::FetchOffsetsRequest { member_epoch: Some(b + 7), ..request };
     let status = wire.groups.fetch_offsets(stale).await.expect_err("nobody is that far");

@@ -328,6 +328,7 @@ pub(crate) fn described(route: &TopicRoute) -> Topic {
         id: route.id,
         partition_count: route.partitions.len() as u32,
         replication_factor: route.partitions.first().map_or(0, |partition| partition.replicas.len() as u32),
+        awaits_replicas: route.awaits_replicas,
         config: route.kafka.effective(&route.config),
         labels: route.labels.clone(),
         created_at: route.created_at,

@@ -313,6 +313,7 @@ impl Broker {
             schemas: schemas.cache.clone(),
             stages: crate::produce::StageHistograms::default(),
             queues: std::sync::OnceLock::new(),
+            misplaced_minute: 0.into(),
         });
         let queues = Arc::new(QueueManager {
             writer: writer.clone(),

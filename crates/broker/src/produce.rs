@@ -57,6 +57,7 @@ use join::Prepared;
 use schema::Validator;
 use stages::Timed;
 use std::ops::Deref;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -72,6 +73,8 @@ pub(crate) struct Writer {
     pub expansions: crate::core::objects::Budget,
     /// Set once, when the broker is assembled.
     pub queues: OnceLock<Weak<dyn LeaseAhead>>,
+    /// The last minute since the epoch in which a misplaced key was logged.
+    pub misplaced_minute: AtomicI64,
 }
 
 /// The rules that a Kafka batch may be exempt from.
@@ -150,6 +153,13 @@ impl Writer {
 
     pub fn reject(&self, error: Error) -> Pending {
         metrics::count(&self.metrics.produce_errors, error.describe().reason);
+        // librdkafka does not show the message of an error.
+        if matches!(error, Error::MisplacedKey { .. }) {
+            let minute = self.clock.wall() / 60_000;
+            if self.misplaced_minute.swap(minute, Ordering::Relaxed) != minute {
+                tracing::warn!(%error, "a producer uses another partitioner than its topic");
+            }
+        }
         Pending::refused(error)
     }
 

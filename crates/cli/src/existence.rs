@@ -1,7 +1,7 @@
 //! Checks that a named resource exists, where a misspelled name would cause an empty result or an endless wait.
 
 use crate::exit::{Failed, is_not_found};
-use flotilla_client::admin::Topic;
+use flotilla_client::admin::TopicDescription;
 use flotilla_client::{Admin, Isolation, OffsetQuery};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -43,12 +43,12 @@ pub(crate) async fn require_topics(
 }
 
 /// Like [`require_topics`], and returns the topic if the lookup has succeeded.
-pub(crate) async fn require_topic(admin: &Admin, topic: &str) -> Result<Option<Topic>, Failed> {
+pub(crate) async fn require_topic(admin: &Admin, topic: &str) -> Result<Option<TopicDescription>, Failed> {
     find_topic(admin, topic, TIMEOUT).await
 }
 
-async fn find_topic(admin: &Admin, topic: &str, limit: Duration) -> Result<Option<Topic>, Failed> {
-    match timeout(limit, admin.topic(topic)).await {
+async fn find_topic(admin: &Admin, topic: &str, limit: Duration) -> Result<Option<TopicDescription>, Failed> {
+    match timeout(limit, admin.describe_topic(topic)).await {
         Ok(Err(error)) if is_not_found(&error) => {}
         lookup => return Ok(lookup.ok().and_then(Result::ok)),
     }
@@ -56,7 +56,7 @@ async fn find_topic(admin: &Admin, topic: &str, limit: Duration) -> Result<Optio
     match admin.offsets(topic, OffsetQuery::Earliest, Isolation::ReadUncommitted).await {
         Err(error) if is_not_found(&error) => Err(error.into()),
         // Another error does not show that the topic exists.
-        Err(_) => require(|| admin.topic(topic)).await,
+        Err(_) => require(|| admin.describe_topic(topic)).await,
         Ok(_) => Ok(None),
     }
 }

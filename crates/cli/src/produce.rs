@@ -67,20 +67,12 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
 /// Produces jobs, and prints the address of each.
 pub(crate) async fn send_jobs(session: &Session, client: &Client, jobs: Jobs) -> Result<(), Failed> {
     let Jobs { topic, values, key, headers, delay, expire_after } = jobs;
-    // If the lookup fails, the node refuses a key in the wrong partition.
-    let is_crc32 = key.is_some()
-        && client
-            .admin()
-            .describe_topic(&topic)
-            .await
-            .is_ok_and(|of| of.settings.partitioner == Some(KeyHash::Crc32));
     let arguments = Arguments {
         key,
         headers,
         deliver_after: delay,
         expire_after,
         are_jobs: true,
-        partitioner: if is_crc32 { PartitionerName::Crc32 } else { PartitionerName::default() },
         ..Arguments::of_topic(&topic)
     };
     let input = if values.is_empty() {
@@ -107,22 +99,23 @@ async fn produce(
     (source, format): (Source, InputFormat),
     Report { deliveries, progress, printer }: Report,
 ) -> Result<(), Failed> {
+    let admin = client.admin();
+    let topic = require_topic(&admin, &arguments.topic).await?;
+    let is_crc32 = topic.as_ref().is_some_and(|topic| topic.settings.partitioner == Some(KeyHash::Crc32));
     let options = ProducerOptions {
         linger: arguments.linger,
         batch_bytes: arguments.batch_bytes.get(),
         compression: arguments.compression.into(),
-        partitioner: arguments.partitioner.into(),
+        partitioner: if is_crc32 { PartitionerName::Crc32 } else { arguments.partitioner }.into(),
         delivery_timeout: arguments.delivery_timeout,
         ..ProducerOptions::default()
     };
-    let admin = client.admin();
     let is_raw = arguments.raw || format.has_binary_value();
-    let topic = require_topic(&admin, &arguments.topic).await?;
     let encoder = Encoder::load(&admin, &arguments.topic, &arguments.encoding, is_raw).await?;
     let keeps_blank_lines = arguments.tombstone && format.is_lines();
     let mut records = Records::new(format, arguments.raw);
     // If the lookup has failed, the producer applies the topic's limit.
-    let max_batch_bytes = topic.map(|topic| topic.config.max_batch_bytes.unwrap_or(0) as usize);
+    let max_batch_bytes = topic.map(|found| found.topic.config.max_batch_bytes.unwrap_or(0) as usize);
     records.allow_records_of(max_batch_bytes.unwrap_or(limits::LARGE_RECORD_MAX_BYTES));
     if encoder.is_some() && !is_raw && !keeps_blank_lines {
         records.expect_json_values();
@@ -427,6 +420,7 @@ impl Sending {
                 return Err(Failed::Input(self.records.invalid(&cause).to_string()));
             }
         }
+        let is_copy = info.is_copy;
         let schema_id = match &self.encoder {
             Some(encoder) => encoder
                 .encode(&mut record, info)
@@ -444,7 +438,7 @@ impl Sending {
             .expire_after(self.arguments.expire_after);
         let sent = target.send(&self.arguments.topic, self.partition, record).await;
         self.progress.count(bytes);
-        let origin = Origin { number: self.progress.records, line: self.records.line() };
+        let origin = Origin { number: self.progress.records, line: self.records.line(), is_copy };
         let delivery = sent.map_err(|error| self.deliveries.rejected(origin, error))?;
         self.deliveries.push(origin, bytes, delivery);
         if origin.number.is_multiple_of(1_024) {

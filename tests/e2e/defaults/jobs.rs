@@ -8,6 +8,8 @@ pub(super) const ROWS: &[Row] = &[
     Row { fault: "a job precedes its group", entrance: "queue send", check: job_without_group },
     Row { fault: "a delay exceeds the retention", entrance: "produce", check: delay_without_group },
     Row { fault: "a message ID is ignored", entrance: "produce", check: message_ids },
+    Row { fault: "a copy omits a reused message ID", entrance: "produce -f json", check: copied_ids },
+    Row { fault: "a file undoes the growth of replicas", entrance: "export", check: exported_replicas },
     Row { fault: "a key is split", entrance: "produce, queue send", check: partitioners },
     Row { fault: "a deleted key returns", entrance: "topic update", check: compacted_growth },
 ];
@@ -41,6 +43,29 @@ fn message_ids(cluster: &Cluster) {
     }
 }
 
+fn copied_ids(cluster: &Cluster) {
+    for create in ["original --dedup-window 0", "copied", "resumed"] {
+        flotilla(cluster, &format!("topic create {create}"), "").succeeded();
+    }
+    let records = ["a", "b"].map(|value| format!("{{\"value\": \"{value}\", \"message_id\": \"1\"}}\n"));
+    flotilla(cluster, "produce original -f json", &records.concat()).succeeded();
+    let copy = flotilla(cluster, "consume original --until-end -f json", "").succeeded().out;
+    refused(cluster, "produce copied -f json", &copy, "--dedup-window 0");
+    for _ in 0..2 {
+        flotilla(cluster, "produce resumed -f json", copy.lines().next().unwrap()).succeeded();
+    }
+}
+
+fn exported_replicas(cluster: &Cluster) {
+    for create in ["growing", "single -r 1"] {
+        flotilla(cluster, &format!("topic create {create}"), "").succeeded();
+    }
+    let file = flotilla(cluster, "export", "").succeeded().out;
+    let has_factor =
+        |topic| file.contains(&format!("  {topic}:\n    partitions: 1\n    replication_factor: 1\n"));
+    assert!(file.contains("  growing:\n") && !has_factor("growing") && has_factor("single"), "{file}");
+}
+
 /// Of seven partitions, only CRC-32 selects 6 for the key 21.
 fn partitioners(cluster: &Cluster) {
     flotilla(cluster, "queue create hashed -p 7 --order key", "").succeeded();
@@ -49,6 +74,7 @@ fn partitioners(cluster: &Cluster) {
     flotilla(cluster, "topic update hashed --partitioner crc32", "").succeeded();
     flotilla(cluster, produce, "open\n").succeeded();
     assert_eq!(flotilla(cluster, "queue send hashed close --key 21", "").succeeded().out, "hashed/6@1\n");
+    flotilla(cluster, "produce hashed --key 21", "again\n").succeeded();
 }
 
 fn compacted_growth(cluster: &Cluster) {

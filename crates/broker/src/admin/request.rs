@@ -16,6 +16,9 @@ pub struct Topic {
     pub partition_count: u32,
     /// How many replicas each has.
     pub replication_factor: u32,
+    /// Whether it gets further replicas when nodes join. Only reads set it.
+    #[serde(skip)]
+    pub awaits_replicas: bool,
     /// As set; absent settings follow the cluster's defaults.
     #[serde(with = "super::wire::config")]
     pub config: TopicSettings,

@@ -3,8 +3,8 @@
 //! A member commits nothing in an empty partition, so its start is stored. The group would otherwise not notice if later records
 //! were deleted before it has read them.
 //!
-//! For members that set `start_at_end`, a missing offset can mean that the group is new to a topic, or that the partition is new to the group. Only the
-//! first starts at the end. The coordinator separates the two by storing offsets:
+//! For members that set `start_at_end`, a missing offset can mean that the group is new to a topic, or that the partition is
+//! new to the group. Only the first starts at the end. The coordinator separates the two by storing offsets:
 //!
 //! 1. Before a subscription takes effect, it stores the end of every partition of each topic that the group starts to
 //!    read, in one command.

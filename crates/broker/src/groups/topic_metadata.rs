@@ -246,6 +246,7 @@ mod tests {
             kafka: Default::default(),
             labels: BTreeMap::new(),
             created_at: 0,
+            awaits_replicas: false,
             earlier_counts: Vec::new(),
             partitions: Vec::new(),
         };

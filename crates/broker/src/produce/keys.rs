@@ -31,6 +31,9 @@ impl KeyPlacement {
 
     /// The partition of a key, unless it is this one.
     pub fn other_partition(self, key: &[u8]) -> Option<PartitionId> {
-        Some(partition_with(self.hash, key, self.partitions)).filter(|own| *own != self.partition)
+        // librdkafka's default partitioner treats an empty key as none.
+        let is_spread = self.hash == KeyHash::Crc32 && key.is_empty();
+        Some(partition_with(self.hash, key, self.partitions))
+            .filter(|own| *own != self.partition && !is_spread)
     }
 }

@@ -162,6 +162,7 @@ impl Routes {
             kafka,
             labels: topic.labels.clone(),
             created_at: topic.created_at,
+            awaits_replicas: controller.awaiting_replicas().contains(&topic.id),
             earlier_counts: topic.earlier_counts.clone(),
             is_restoring: topic.id.get() < restored_below
                 || settings.contains_key(&topic_restore_setting(topic.id)),

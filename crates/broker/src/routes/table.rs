@@ -100,6 +100,8 @@ pub struct TopicRoute {
     pub is_restoring: bool,
     /// Whether the cluster is retired, which has the same effect.
     pub is_retired: bool,
+    /// Whether it gets further replicas when nodes join.
+    pub awaits_replicas: bool,
     /// Recent partition counts, each with the time until which its partitions may have message IDs.
     pub earlier_counts: Vec<(u32, TimestampMs)>,
     /// By number.

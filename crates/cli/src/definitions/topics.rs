@@ -127,7 +127,13 @@ pub(super) fn export(state: &State) -> BTreeMap<&String, Fields> {
     let read = state.queues.values().flat_map(|(group, _)| &group.topics);
     let used = read.chain(state.schedules.values().map(|schedule| &schedule.spec.topic));
     let topics = user_topics(state).chain(used.filter_map(|name| state.topics.get_key_value(name)));
-    topics.map(|(name, found)| (name, Topic::of(found).fields())).collect()
+    let fields = |found: &TopicDescription| {
+        let mut topic = Topic::of(found);
+        // In a file, the factor would be a choice, and undo the topic's growth.
+        topic.replication_factor.take_if(|_| found.awaits_replicas);
+        topic.fields()
+    };
+    topics.map(|(name, found)| (name, fields(found))).collect()
 }
 
 /// The topics that exist after a plan, by name.

@@ -18,6 +18,8 @@ pub struct TopicDescription {
     pub topic: Topic,
     /// The explicitly configured settings. Unset fields use the defaults.
     pub settings: TopicSettings,
+    /// Whether the topic has the default replication factor, and gets further replicas when nodes join.
+    pub awaits_replicas: bool,
     /// The status of each partition in `topic.partitions` that has a compacted range.
     pub compaction: BTreeMap<PartitionId, CompactionStatus>,
     /// The offset after the last record that is only in the archive, for each partition that has such records.
@@ -220,7 +222,7 @@ impl TopicDescription {
             create_time,
             partitions: wire.partitions.into_iter().map(PartitionState::from_wire).collect(),
         };
-        Self { topic, settings, compaction, remote_ends, warnings }
+        Self { topic, settings, awaits_replicas: wire.awaits_replicas, compaction, remote_ends, warnings }
     }
 }
 

@@ -528,6 +528,10 @@ pub struct Topic {
     /// older nodes do not set it.
     #[prost(message, optional, tag = "10")]
     pub effective_config: ::core::option::Option<TopicConfig>,
+    /// Whether the topic has fewer replicas than the default only because the cluster has too few
+    /// nodes. It gets the others when nodes join. Set by GetTopic and ListTopics.
+    #[prost(bool, tag = "11")]
+    pub awaits_replicas: bool,
 }
 /// Settings or requests that are accepted, but lose data or have no effect. Show them to the user.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -436,6 +436,7 @@ pub(super) fn topic_to_wire(topic: admin::Topic) -> v1::Topic {
         topic_id: if topic.id == TopicId(0) { String::new() } else { topic.id.to_wire() },
         partition_count: topic.partition_count as i32,
         replication_factor: topic.replication_factor as i32,
+        awaits_replicas: topic.awaits_replicas,
         config: Some(convert::admin::config_to_wire(&topic.config)),
         effective_config: Some(convert::admin::config_to_wire(&topic.config.with_defaults())),
         labels: topic.labels.into_iter().collect(),

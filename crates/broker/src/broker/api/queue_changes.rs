@@ -4,13 +4,15 @@ use crate::admin::{self, CreateTopic, UpdateTopic};
 use crate::broker::Broker;
 use crate::broker::audit::{Audit, Fields, values};
 use crate::broker::needs::{group, of_queue_change, topic};
-use crate::consent::{Consent, Reach};
+use crate::consent::{Consent, Planned, Reach};
 use crate::context::Context;
 use crate::core::basis::{TopicState, until_current};
+use crate::expiry::is_lower;
 use crate::forward::RequestError;
 use crate::queue::{CreateQueue, Error, Policy, QueueChange, QueueGroup, Warning, dead_letter_topic};
 use flotilla_machine::controller::Controller;
 use flotilla_machine::queue::Refusal;
+use flotilla_types::effect::EffectKind;
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Failure, FeatureLevel, GroupId, Permission, Reason, Resource, TopicName, dead_letter};
@@ -122,7 +124,11 @@ impl Broker {
             return Ok(());
         };
         let Some(shard) = self.core.shard(placed.shard) else { return Ok(()) };
-        if self.writer.has_queue_group(route, &shard) || !may(topic(Permission::Write, name)) {
+        // Below level 18, such a group would prevent the creation of its queue.
+        if self.writer.has_queue_group(route, &shard)
+            || !may(topic(Permission::Write, name))
+            || !self.has_level(FeatureLevel::V0_5)
+        {
             return Ok(());
         }
         match GroupId::new(name.as_str()) {
@@ -197,6 +203,18 @@ impl Broker {
         )
         .await?;
         review().await?;
+        // SQS's period names the messages of a queue, and not the other records of a topic that the queue only reads.
+        if matches!(context.consent, Consent::Protocol)
+            && let Ok(state) = self.core.topic_state(&update.name)
+            && !(was_created_for(&state, &change.group) || state.labels.contains_key(dead_letter::LABEL))
+            && is_lower(retention.limit(), state.resolved().retention)
+        {
+            let name = update.name.as_str();
+            let message =
+                format!("lower the retention of topic {name}, which was not created for this queue");
+            let effect = Planned::new(EffectKind::Protection, name, "retention", Reach::Foreign, message);
+            context.review(vec![effect], false).map_err(Error::remote)?;
+        }
         let changed = self.queues.change_queue(context, change, creates).await?;
         until_current(context, || {
             Box::pin(async { self.update_topic(&review().await?, update.clone()).await })

@@ -141,13 +141,14 @@ async fn a_lost_answer_is_asked_for_again_where_that_does_no_harm() {
         member: Some((member("a"), joined.member_epoch)),
         number: 1,
         transaction: None,
-        offsets: vec![offset("orders", 0, 0)],
+        offsets: vec![crate::groups::OffsetCommit { metadata: "lost".to_owned(), ..offset("orders", 0, 0) }],
     };
     let lost = broker.commit_offsets(&context(), asked).await.unwrap_err().describe();
     assert_eq!((lost.reason, lost.outcome_unknown), (Reason::RequestTimedOut, true));
     let fetch =
         FetchOffsets { group: group(), partitions: Vec::new(), member_epoch: None, require_stable: false };
-    assert_eq!(broker.fetch_offsets(&context(), fetch).await.unwrap().offsets.len(), 1, "it was");
+    let offsets = broker.fetch_offsets(&context(), fetch).await.unwrap().offsets;
+    assert_eq!(offsets.iter().filter(|offset| offset.metadata == "lost").count(), 1, "it was");
     cluster.lose_next_answer();
     let leave = Heartbeat { leave: Some(Leave::Forever), ..beat("b", b.member_epoch, SOON) };
     broker.heartbeat(&context(), leave).await.unwrap();

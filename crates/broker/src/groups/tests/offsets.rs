@@ -34,7 +34,11 @@ async fn offsets_are_stored_refused_and_read() {
             Reason::OffsetOutOfRange,
         ]
     );
-    assert_eq!(stored(&node).await, BTreeMap::from([(("orders".to_owned(), 0), 3)]));
+    // The assignment has stored the start of the empty partition.
+    assert_eq!(
+        stored(&node).await,
+        BTreeMap::from([(("orders".to_owned(), 0), 3), (("orders".to_owned(), 1), 0)])
+    );
     assert_eq!(
         commit(&node, Some(("a", epoch + 1)), vec![offset("orders", 0, 1)]).await,
         [Reason::FencedMemberEpoch]

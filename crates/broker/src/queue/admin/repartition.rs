@@ -1,5 +1,5 @@
-//! Order by key holds within a partition, and adding partitions moves keys. It is therefore refused while a group that
-//! orders by key has unsettled records in the topic: their successors would overtake them. Dead letters can stay, because
+//! Order by key and unique jobs hold within a partition, and adding partitions moves keys. It is therefore refused while such
+//! a group has unsettled records in the topic: their successors would overtake or repeat them. Dead letters can stay, because
 //! their replay follows the key.
 //!
 //! Below feature level 17, it is also refused while the topic compares message IDs: see [`dedup`].
@@ -57,10 +57,15 @@ impl QueueManager {
         match self.ordered_backlog(topic).await {
             Ok(None) if self.has_level(FeatureLevel::V0_4) => Ok(()),
             Ok(None) => self.check_message_ids(topic, before, after).await,
-            Ok(Some((group, records))) => {
+            Ok(Some((group, is_ordered, records))) => {
+                let (promise, remedy) = if is_ordered {
+                    ("orders by key", "order to none")
+                } else {
+                    ("keeps jobs unique", "unique to false")
+                };
                 let expected = format!(
-                    "expected {before} while queue group {group} orders by key and has {records} unsettled records; \
-                     stop the producers until its workers have settled them, or set its order to none"
+                    "expected {before} while queue group {group} {promise} and has {records} unsettled records; \
+                     stop the producers until its workers have settled them, or set its {remedy}"
                 );
                 Err(admin::Error::invalid("partition_count", after, expected))
             }
@@ -107,8 +112,8 @@ impl QueueManager {
         Err(admin::Error::invalid("partition_count", after, expected))
     }
 
-    /// A group that orders by key and has unsettled records in the topic, and their number.
-    async fn ordered_backlog(&self, topic: &TopicName) -> Result<Option<(GroupId, u64)>, Error> {
+    /// A group that depends on keys and has unsettled records in the topic, whether it orders them, and their number.
+    async fn ordered_backlog(&self, topic: &TopicName) -> Result<Option<(GroupId, bool, u64)>, Error> {
         // Waits for the partitions' leaders. Statistics of any name do that.
         self.unsettled(&letters_group()?, topic).await?;
         let context = Context::internal();
@@ -120,10 +125,12 @@ impl QueueManager {
             }
             for listed in page.groups.into_iter().filter(|listed| listed.topics.contains(topic)) {
                 let found = self.get_queue_group(&context, &listed.group).await?;
-                if found.is_some_and(|group| group.policy.order_by_key) {
+                if let Some(group) =
+                    found.filter(|group| group.policy.order_by_key || group.settings.is_unique())
+                {
                     let records = self.unsettled(&listed.group, topic).await?;
                     if records > 0 {
-                        return Ok(Some((listed.group, records)));
+                        return Ok(Some((listed.group, group.policy.order_by_key, records)));
                     }
                 }
             }

@@ -10,7 +10,7 @@ use flotilla_types::topic::KeyHash;
 use flotilla_types::{Failure, GroupId, Reason, TopicName};
 
 impl QueueManager {
-    /// Fails if a group could not deliver its stored jobs in the order of their keys. `hash` replaces that of the topic.
+    /// Fails if a group has stored jobs whose keys belong to other partitions. `hash` replaces that of the topic.
     #[crate::boxed]
     pub(in crate::queue) async fn check_stored_keys<'a>(
         &'a self,
@@ -33,8 +33,8 @@ impl QueueManager {
         if matches!(self.survey(&topic, &cut_of).await.records, Count::Exact(1..)) {
             let message = format!(
                 "topic {name} has records in other partitions than {} selects for their keys, so queue {group} could not keep \
-                 each key in order; let it settle them first, or if all producers use another partitioner, run `flotilla \
-                 topic update {name} --partitioner NAME` with murmur2, crc32 (librdkafka's default) or any",
+                 each key in order or unique; let it settle them first, or declare the partitioner of their producers with \
+                 `flotilla topic update {name} --partitioner NAME`: murmur2, crc32 (librdkafka's default) or any",
                 hash.name()
             );
             return Err(Failure::new(Reason::InvalidArgument, message));
@@ -51,8 +51,7 @@ impl QueueManager {
         let Ok(topic) = self.topic_state(&update.name) else { return Ok(()) };
         let (config, _) = update.result(&topic.config, &topic.labels);
         if config.partitioner != topic.config.partitioner {
-            for (group, _) in topic.groups.iter().filter(|(_, record)| record.definition.policy.order_by_key)
-            {
+            for (group, _) in topic.groups.iter().filter(|(_, record)| record.definition.depends_on_keys()) {
                 let hash = config.partitioner.unwrap_or_default();
                 self.check_stored_keys(group, &topic.name, Some(hash)).await.map_err(admin::Error::remote)?;
             }

@@ -161,9 +161,9 @@ impl QueueManager {
             let [current, new] = [&old, &record].map(|of| of.definition.settings.filter.as_deref());
             flotilla_filter::check_change(current, new).map_err(Error::remote)?;
             let sources = self.check_letter_queue(group, (&old, &record), edit.planned_topic.as_ref())?;
-            if record.definition.policy.order_by_key && edit.start_after.is_none() {
+            if record.definition.depends_on_keys() && edit.start_after.is_none() {
                 let checked =
-                    if old.definition.policy.order_by_key { self.topics_of(&old) } else { BTreeSet::new() };
+                    if old.definition.depends_on_keys() { self.topics_of(&old) } else { BTreeSet::new() };
                 for topic in self.topics_of(&record).difference(&checked) {
                     self.check_stored_keys(group, topic, None).await.map_err(Error::remote)?;
                 }

@@ -39,6 +39,7 @@ async fn default_settings_lose_nothing() {
         "existing topics change their meaning", "an upgrade" => upgrade();
         "a key is split", "Log.Produce" => split_by_producer();
         "a key is split", "UpdateTopic, UpdateGroup" => split_by_change();
+        "a unique job runs twice", "UpdateTopic, UpdateGroup" => split_unique();
         "a deleted key returns", "UpdateTopic" => compacted_growth();
         "a delay depends on the sender's clock", "Log.Produce" => wrong_clock();
         "a worker's filter outlasts the declaration", "CreateQueue" => declared_filter();
@@ -408,6 +409,7 @@ async fn split_by_producer() {
     set_partitioner(&node, KeyHash::Crc32).await.unwrap();
     node.produce(request(crc, keyed(&key))).await.unwrap();
     node.produce(request(murmur, keyed(&key))).await.unwrap_err();
+    node.produce(request(crc, keyed(""))).await.unwrap();
     let record = NewRecord { key: Some(key.clone().into_bytes()), ..NewRecord::default() };
     let sent = node.broker.send_record(&context(), &topic(), &record).await.unwrap();
     assert_eq!(sent.partition, PartitionId(crc));
@@ -425,6 +427,22 @@ async fn split_by_change() {
     let job = take(&node.broker, 1).await.remove(0);
     assert_eq!(settle(&node.broker, says(&job, Outcome::Acknowledge)).await, None);
     assert_eq!(order(&node).await, Ok(()));
+}
+
+async fn split_unique() {
+    let ((key, ..), node) = (contested_key(), start(1, TopicSettings::default()).await);
+    let set_unique = async |is_unique| {
+        let (changes, granted) = (vec![Setting::Unique(Some(is_unique))], context().granted(Vec::new()));
+        let changed = node.broker.queues.change_queue_settings(&granted, &group(), changes).await;
+        changed.map(drop).map_err(|error| error.describe().message)
+    };
+    configure(&node.broker, Policy::default()).await;
+    set_unique(true).await.unwrap();
+    append(&node, &[keyed(&key)]).await;
+    assert!(grow(&node, 4).await.unwrap_err().contains("keeps jobs unique and has 1 unsettled"));
+    set_unique(false).await.unwrap();
+    grow(&node, 4).await.unwrap();
+    assert!(set_unique(true).await.unwrap_err().contains("settle them first"));
 }
 
 async fn compacted_growth() {

@@ -100,6 +100,19 @@ async fn responses_have_the_format_of_sqs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_retention_period_does_not_shorten_that_of_an_adopted_topic() {
+    let dev = dev().await;
+    create(&dev.channel, "ledger", 1).await;
+    sqs(&dev.node, "CreateQueue", &json!({"QueueName": "ledger"}), &[]).await.unwrap();
+    for (seconds, is_refused) in [("60", true), ("1209600", false)] {
+        let request = json!({"QueueUrl": "ledger", "Attributes": {"MessageRetentionPeriod": seconds}});
+        let result = sqs(&dev.node, "SetQueueAttributes", &request, &[]).await;
+        assert_eq!(result.is_err(), is_refused, "{result:?}");
+    }
+    dev.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_are_jobs_within_the_limits_of_sqs() {
     let dev = dev().await;
     let call = async |action, mut request: Value| {

@@ -20,7 +20,7 @@ SCRAM_MECHANISM_SHA_256: ScramMechanism
 SCRAM_MECHANISM_SHA_512: ScramMechanism
 
 class Topic(_message.Message):
-    __slots__ = ("topic", "topic_id", "partition_count", "replication_factor", "config", "labels", "create_time", "partitions", "warnings", "effective_config")
+    __slots__ = ("topic", "topic_id", "partition_count", "replication_factor", "config", "labels", "create_time", "partitions", "warnings", "effective_config", "awaits_replicas")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -38,6 +38,7 @@ class Topic(_message.Message):
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     EFFECTIVE_CONFIG_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_REPLICAS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     topic_id: str
     partition_count: int
@@ -48,7 +49,8 @@ class Topic(_message.Message):
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionState]
     warnings: Warnings
     effective_config: TopicConfig
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., config: _Optional[_Union[TopicConfig, _Mapping]] = ..., labels: _Optional[_Mapping[str, str]] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., warnings: _Optional[_Union[Warnings, _Mapping]] = ..., effective_config: _Optional[_Union[TopicConfig, _Mapping]] = ...) -> None: ...
+    awaits_replicas: bool
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., config: _Optional[_Union[TopicConfig, _Mapping]] = ..., labels: _Optional[_Mapping[str, str]] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., warnings: _Optional[_Union[Warnings, _Mapping]] = ..., effective_config: _Optional[_Union[TopicConfig, _Mapping]] = ..., awaits_replicas: bool = ...) -> None: ...
 
 class Warnings(_message.Message):
     __slots__ = ("messages",)
