@@ -52,7 +52,8 @@ fn copied_ids(cluster: &Cluster) {
     let copy = flotilla(cluster, "consume original --until-end -f json", "").succeeded().out;
     refused(cluster, "produce copied -f json", &copy, "--dedup-window 0");
     for _ in 0..2 {
-        flotilla(cluster, "produce resumed -f json", copy.lines().next().unwrap()).succeeded();
+        flotilla(cluster, "produce resumed -f json", copy.lines().next().expect("it has records"))
+            .succeeded();
     }
 }
 

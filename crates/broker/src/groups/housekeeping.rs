@@ -83,7 +83,7 @@ impl GroupCoordinator {
         for (shard, now) in self.deletable_coordinators() {
             // Groups come and go with patterns of their own, also where no topic changes.
             look(&shard, |groups| {
-                self.local.keep_patterns(|pattern| groups.patterns().contains_key(pattern))
+                self.local.keep_patterns(|pattern| groups.patterns().contains_key(pattern));
             })
             .ok();
             self.delete_offsets_of_deleted_topics(&shard, now).await;

@@ -237,7 +237,7 @@ fn every_format_reads_files_as_they_are_saved() {
                 let case = format!("{text:?}, {variant}, reads of {read_bytes}: {error}");
                 match variant {
                     "CR" if !is_text => {
-                        assert!(values.is_empty() && error.contains("a CR without LF"), "{case}")
+                        assert!(values.is_empty() && error.contains("a CR without LF"), "{case}");
                     }
                     "blank lines" if format == "%v\\n" => assert_eq!(values, ["", "a", "🚢", "", " "]),
                     _ => assert!(values == ["a", "🚢"] && error.is_empty(), "{case}"),
