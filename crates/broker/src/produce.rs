@@ -193,7 +193,11 @@ impl Writer {
             self.admission.enter(shard.id(), bytes, left, now).await?
         };
         of_partition.ticket = ticket;
-        let dedup_window = topic.resolved.dedup_window.or(request.default_dedup_window);
+        let dedup_window = dedup::window(
+            topic.resolved.dedup_window,
+            request.default_dedup_window,
+            self.has_level(flotilla_types::FeatureLevel::V0_4),
+        );
         let placement = keys::KeyPlacement::required(topic, request.partition, &shard);
         let rules = Rules { hash_ids: dedup_window.is_some(), placement, ..self.rules(topic) };
         let (mut request, checked) = if topic.resolved.schema_subject {

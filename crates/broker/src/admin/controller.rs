@@ -12,7 +12,7 @@ use crate::routes::EARLIER_COUNT_MS;
 use flotilla_machine::Outcome as Applied;
 use flotilla_machine::controller::{Command, Outcome};
 use flotilla_types::error::Describe;
-use flotilla_types::topic::{DEFAULT_DEDUP_WINDOW, TopicSettings};
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     Failure, FeatureLevel, LogIndex, NodeId, Offset, ProducerId, Reason, ShardId, TopicId, TopicName,
 };
@@ -427,8 +427,8 @@ pub(crate) fn check_id(name: &TopicName, found: TopicId, asked: Option<TopicId>)
     }
 }
 
-/// Partitions are only ever added, and not while message IDs have a window above the default. A resend would go to another
-/// partition for that long, and be stored again.
+/// Partitions are only ever added, and not while the topic has its own window for message IDs. A resend would go to
+/// another partition, and be stored again.
 fn check_count(config: &TopicSettings, before: u32, after: u32) -> Result<(), Error> {
     if after < before {
         return Err(Error::invalid(
@@ -438,8 +438,8 @@ fn check_count(config: &TopicSettings, before: u32, after: u32) -> Result<(), Er
         ));
     }
     validate::partition_count(after)?;
-    if after > before && config.dedup_window > Some(DEFAULT_DEDUP_WINDOW) {
-        let expected = format!("expected {before} while config.dedup_window is above 5m");
+    if after > before && config.dedup_window > Some(std::time::Duration::ZERO) {
+        let expected = format!("expected {before} while config.dedup_window is set");
         return Err(Error::invalid("partition_count", after, expected));
     }
     Ok(())

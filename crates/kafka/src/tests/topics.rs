@@ -53,7 +53,7 @@ async fn changes_are_visible_on_all_nodes_in_every_version_and_without_a_timeout
 #[tokio::test(start_paused = true)]
 async fn invalid_counts_and_assignments_are_rejected() {
     let (node, mut client) = start().await;
-    let dedup = TopicSettings { dedup_window: Some(Duration::from_secs(600)), ..Default::default() };
+    let dedup = TopicSettings { dedup_window: Some(Duration::from_secs(60)), ..Default::default() };
     node.topic("dedup", 1, dedup).await;
     for dry_run in [true, false] {
         for (partitions, replicas, code) in

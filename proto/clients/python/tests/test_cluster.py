@@ -102,16 +102,18 @@ def test_a_topics_schema_and_size_limit(cluster: Cluster, client: fc.Client) -> 
 def test_a_consumer_reports_a_deleted_topic(client: fc.Client, caplog: pytest.LogCaptureFixture) -> None:
     client.create_topic("deleted")
     with client.consumer("deleted", group="deleted", auto_commit=False):
-        client.delete_topic("deleted")
+        client.delete_topic("deleted", confirm=True)
         wait_for(lambda: "topic deleted was deleted" in caplog.text)
 
 
 def test_the_warnings_of_the_node_are_logged(client: fc.Client, caplog: pytest.LogCaptureFixture) -> None:
     client.create_topic("warned", retention=3, replication_factor=2)
     assert "with replication factor 2" in caplog.text
+    with client.producer() as producer, pytest.raises(fc.FlotillaError, match="only after the retention of 3s"):
+        producer.send("warned", "x", delay=60).result()
     # The client skips a check that a slow node does not complete in time.
-    while "not within the retention of 3s" not in caplog.text:
-        client.producer().send("warned", "x", delay=60).result()
+    while "apply only to queue groups" not in caplog.text:
+        client.producer().send("warned", "x", delay=1).result()
     while "is one pattern" not in caplog.text:
         client.reader("warned", filter='route("a,b")').close()
     client.update_topic("warned", cleanup="compact+delete", confirm=True)

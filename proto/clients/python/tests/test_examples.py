@@ -54,7 +54,7 @@ def test_one_relay_at_a_time_sends_the_outbox(client: fc.Client, tmp_path: Path)
         port = int(service.expect(r"listening on 127.0.0.1:(\d+)\n")[1])
         assert (order("/ada/book"), order("/ada")) == (201, 400)
         with start("refused", "relay", "no-window") as refused:
-            assert refused.exit_code() == 1 and "needs a dedup_window" in refused.output
+            assert refused.exit_code() == 1 and re.search("AlreadyExistsError.*dedup_window", refused.output)
         with start("first", "relay", "events") as first:
             until("the first event", lambda: "events" in (topic.name for topic in client.list_topics()) and events())
             with start("standby", "relay", "events") as standby:

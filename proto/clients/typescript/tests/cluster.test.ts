@@ -117,7 +117,7 @@ describe("three nodes with TLS and tokens", { concurrency: 3, skip }, () => {
     await using own = await flotilla.connect(endpoints, { cafile, token, logger });
     await own.createTopic("deleted");
     await own.consumer("deleted", { group: "deleted", autoCommit: false });
-    await client.deleteTopic("deleted");
+    await client.deleteTopic("deleted", { confirm: true });
     while (!warnings.join().includes("topic deleted was deleted")) await setTimeout(20, null, { signal: t.signal });
   });
 
@@ -128,10 +128,10 @@ describe("three nodes with TLS and tokens", { concurrency: 3, skip }, () => {
     await using own = await flotilla.connect(endpoints, { cafile, token, logger });
     await own.createTopic("warned", { retentionMs: 3000, replicationFactor: 2 });
     // The client skips a check that a slow node does not complete in time.
-    while (!/not within the retention of 3s.*is one pattern/.test(warnings.join())) {
+    while (!/apply only to queue groups.*is one pattern/.test(warnings.join())) {
       t.signal.throwIfAborted();
       const producer = own.producer();
-      await producer.send("warned", "x", { delayMs: 60_000 });
+      await producer.send("warned", "x", { delayMs: 1000 });
       await producer.flush();
       await own.reader("warned", { filter: 'route("a,b")' });
     }

@@ -2,7 +2,7 @@
 //! a group has unsettled records in the topic: their successors would overtake or repeat them. Dead letters can stay, because
 //! their replay follows the key.
 //!
-//! Below feature level 17, it is also refused while the topic compares message IDs: see [`dedup`].
+//! It is also refused while the topic compares message IDs that it would no longer find: see [`dedup`].
 
 use crate::admin::{self, Topic, UpdateTopic};
 use crate::context::Context;
@@ -14,7 +14,6 @@ use crate::queue::types::names::letters_group;
 use crate::queue::{Error, QueueManager, admin::stats};
 use flotilla_types::ShardId;
 use flotilla_types::error::Describe;
-use flotilla_types::topic::DEFAULT_DEDUP_WINDOW;
 use flotilla_types::{FeatureLevel, GroupId, NodeId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -55,7 +54,6 @@ impl QueueManager {
         let before = self.routes().topics.get(topic).map(|route| route.partitions.len() as u32);
         let Some(before) = before.filter(|before| *before < after) else { return Ok(()) };
         match self.ordered_backlog(topic).await {
-            Ok(None) if self.has_level(FeatureLevel::V0_4) => Ok(()),
             Ok(None) => self.check_message_ids(topic, before, after).await,
             Ok(Some((group, is_ordered, records))) => {
                 let (promise, remedy) = if is_ordered {
@@ -80,12 +78,11 @@ impl QueueManager {
         after: u32,
     ) -> Result<(), admin::Error> {
         let (routes, mut remaining) = (self.routes(), Duration::ZERO);
-        // The controller refuses a topic with a longer window.
-        let Some(route) = routes
-            .topics
-            .get(topic)
-            .filter(|route| route.resolved.dedup_window <= Some(DEFAULT_DEDUP_WINDOW))
-        else {
+        let looks_up = self.has_level(FeatureLevel::V0_4);
+        // The controller refuses a topic with its own window.
+        let Some(route) = routes.topics.get(topic).filter(|route| {
+            route.config.dedup_window.is_none() && (route.resolved.dedup_window.is_some() || !looks_up)
+        }) else {
             return Ok(());
         };
         let mut leaders = BTreeMap::<NodeId, Vec<ShardId>>::new();
@@ -104,9 +101,10 @@ impl QueueManager {
         if remaining.is_zero() {
             return Ok(());
         }
+        let remedy = if looks_up { "set its dedup_window to 0" } else { "finalize the upgrade" };
         let expected = format!(
             "expected {before} while the topic deduplicates recent message IDs, whose retries would go to other \
-             partitions; finalize the upgrade, or stop sending message IDs and retry in {}",
+             partitions; {remedy}, or stop sending message IDs and retry in {}",
             flotilla_types::duration::format(Duration::from_secs(remaining.as_secs() + 1))
         );
         Err(admin::Error::invalid("partition_count", after, expected))

@@ -336,10 +336,15 @@ async fn message_ids() {
     assert_eq!([is_duplicate(&node).await, is_duplicate(&node).await], [false, true]);
     node.skip(Duration::from_secs(301));
     assert!(!is_duplicate(&node).await);
+    assert!(grow(&node, 2).await.unwrap_err().contains("set its dedup_window to 0, or"));
+    node.skip(Duration::from_secs(301));
+    let sent = NewRecord { message_id: Some("id".to_owned()), ..NewRecord::default() };
+    node.broker.send_record(&context(), &topic(), &sent).await.unwrap();
     assert_eq!(grow(&node, 2).await, Ok(()));
     let node =
         start(1, TopicSettings { dedup_window: Some(Duration::ZERO), ..TopicSettings::default() }).await;
     assert_eq!([is_duplicate(&node).await, is_duplicate(&node).await], [false, false]);
+    assert_eq!(grow(&node, 2).await, Ok(()));
 }
 
 async fn upgrade() {
