@@ -109,7 +109,8 @@ class Planted(unittest.TestCase):
         self.assertEqual({line.partition(":")[0] for line in BREAKING}, set(KINDS))
 
     def test_each_breaking_change_is_reported(self) -> None:
-        result = check_with(list(BREAKING.values()))
+        # The real upgrade steps may name what is planted.
+        result = check_with([*BREAKING.values(), Change(CHANGELOG, "(?s)\n## .*?(?=\n## )", "")])
         self.assertEqual((result.returncode, result.stderr), (1, ""))
         missed = [line for line in BREAKING if f"\n{line}" not in f"\n{result.stdout}"]
         self.assertEqual(missed, [], result.stdout)

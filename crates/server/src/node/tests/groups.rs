@@ -52,7 +52,9 @@ async fn a_group_lives_over_the_contract() {
     let assignment = joined.assignment.unwrap();
     assert_eq!(assignment.entries.len(), 2);
     assert!(assignment.entries.iter().all(|e| e.leader.as_ref().is_some_and(|l| l.node_id == 1)));
-    assert!(assignment.entries.iter().all(|e| e.committed_offset.is_none() && e.topic_id.len() == 16));
+    assert!(assignment.entries.iter().all(|e| e.topic_id.len() == 16));
+    let starts: Vec<_> = assignment.entries.iter().map(|e| e.committed_offset).collect();
+    assert_eq!(starts, [None, Some(0)], "only the start of the empty partition is stored");
     assert_eq!(joined.session_timeout.unwrap().seconds, 45);
     assert_eq!(joined.rebalance_timeout.unwrap().seconds, 30, "it did not ask for another");
     let event = events.message().await.unwrap().unwrap();
@@ -68,7 +70,7 @@ async fn a_group_lives_over_the_contract() {
     assert_eq!(errors[0].error.as_ref().unwrap().reason, v1::ErrorReason::UnknownTopicOrPartition as i32);
     let fetch = v1::FetchOffsetsRequest { group_id: "g".to_owned(), ..Default::default() };
     let offsets = groups.fetch_offsets(fetch).await.unwrap().into_inner().offsets;
-    assert_eq!(offsets.iter().map(|o| o.committed_offset).collect::<Vec<_>>(), [2]);
+    assert_eq!(offsets.iter().map(|o| o.committed_offset).collect::<Vec<_>>(), [2, 0]);
 
     let group = v1::GetGroupRequest { group_id: "g".to_owned() };
     let group = groups.get_group(group).await.unwrap().into_inner();
