@@ -49,7 +49,7 @@ def test_a_restart_that_keeps_the_leader(nodes: Nodes, tmp_path: Path, client: s
 
 @pytest.mark.parametrize("client", SHARE_CLIENTS)
 def test_order_by_key(nodes: Nodes, tmp_path: Path, client: str) -> None:
-    with closing(ShareGroup(nodes, tmp_path, "--order key --backoff-initial 10ms")) as group:
+    with closing(ShareGroup(nodes, tmp_path, "--order key --backoff-initial 10ms", "--partitioner any")) as group:
         with group.producing():
             group.join(0, SHARE_CLIENTS[client])
             for _ in range(5):

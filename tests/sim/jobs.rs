@@ -89,6 +89,7 @@ async fn run_steps(cluster: &Arc<Cluster>) {
         "the feature level rises"
     );
     create(&admin, &topic(), cluster.params.partitions, 3, None).await;
+    crate::run::allow_keys_everywhere(Caller::new(&cluster, 1), topic()).await;
     let plain = add_group(&admin, "plain", Vec::new()).await;
     let groups = [draw_group(&admin, false).await, draw_group(&admin, true).await, plain.clone()];
 

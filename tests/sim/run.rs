@@ -17,13 +17,13 @@ use crate::trace::Trace;
 use crate::transactors::{self, Fate, Transactor};
 use crate::workers::{Deliveries, Worker, make_group};
 use crate::{exactly_once, filters, kafka, leases, processors};
-use flotilla_broker::admin::CreateTopic;
+use flotilla_broker::admin::{CreateTopic, UpdateTopic};
 use flotilla_broker::fetch::Isolation;
 use flotilla_tests::checkers::check_all;
 use flotilla_tests::digest::{Digest, Outcome};
 use flotilla_tests::history::{Operation, Stage};
 use flotilla_types::error::Describe;
-use flotilla_types::topic::{Retention, TopicSettings};
+use flotilla_types::topic::{KeyHash, Retention, TopicSettings};
 use flotilla_types::{GroupId, PartitionId, Reason, TopicName, TransactionalId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -63,6 +63,9 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     let admin = Caller::new(&cluster, 1);
     let (log, transacted) = (name("log"), name("tx"));
     create(&admin, &log, params.partitions, 3, params.retention_bytes).await;
+    if params.order_by_key {
+        tokio::spawn(allow_keys_everywhere(Caller::new(&cluster, 1), log.clone()));
+    }
     create(&admin, &transacted, TRANSACTED, 3, None).await;
     let (queue, deliveries) = (GroupId::new("mail").expect("a name"), Deliveries::default());
     if params.workers > 0 {
@@ -159,6 +162,30 @@ pub async fn create(
     let settings =
         TopicSettings { retention: Some(Retention::Unlimited), retention_bytes, ..TopicSettings::default() };
     create_with(admin, topic, partition_count, replication_factor, &settings).await;
+}
+
+/// The clients use the same keys in each partition. Retries until the cluster has the feature level of that setting.
+pub async fn allow_keys_everywhere(admin: Caller, topic: TopicName) {
+    let update = UpdateTopic {
+        name: topic,
+        id: None,
+        fields: vec!["config.partitioner".to_owned()],
+        config: TopicSettings { partitioner: Some(KeyHash::Any), ..TopicSettings::default() },
+        labels: BTreeMap::new(),
+        partition_count: 0,
+        replication_factor: 0,
+        validate_only: false,
+    };
+    loop {
+        let update = update.clone();
+        let updated = admin.ask_any(|broker| async move {
+            broker.update_topic(&context(), update).await.map_err(|error| error.describe())
+        });
+        if updated.await.is_ok() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
 }
 
 /// Like [`create`], with any settings.
