@@ -191,6 +191,7 @@ async fn switch_filter(caller: Caller, group: Arc<Group>, stopped: watch::Receiv
             broker.change_queue_settings(&context(), &group, changes).await.map_err(|error| error.describe())
         });
         let is_changed = response.await.is_ok();
+        caller.cluster.trace.note(format_args!("filter set: {is_set}, confirmed: {is_changed}"));
         caller.cluster.trace.sometimes("jobs: a filter was set", u64::from(is_set && is_changed));
     }
 }
@@ -203,8 +204,10 @@ async fn cancel(caller: Caller, group: Arc<Group>, jobs: Jobs, stopped: watch::R
         let (target, positions) = if caller.below(3) == 0 {
             let key = caller.below(caller.cluster.params.keys) as u8;
             group.history.lock().targeted_keys.insert(key);
+            // A record that the filter excludes is no job to cancel, and a later filter may deliver it.
+            let is_job = group.history.lock().excluded_key != Some(key);
             let positions: Vec<Position> =
-                jobs.lock().iter().filter(|job| job.key == key).map(|job| job.position).collect();
+                jobs.lock().iter().filter(|job| job.key == key && is_job).map(|job| job.position).collect();
             (JobSelector::Key(vec![key]), positions)
         } else {
             let delivered = group.history.lock().leases.last().map(|lease| lease.position);
