@@ -89,7 +89,7 @@ async fn run_steps(cluster: &Arc<Cluster>) {
         "the feature level rises"
     );
     create(&admin, &topic(), cluster.params.partitions, 3, None).await;
-    crate::run::allow_keys_everywhere(Caller::new(&cluster, 1), topic()).await;
+    crate::run::allow_keys_everywhere(Caller::new(cluster, 1), topic()).await;
     let plain = add_group(&admin, "plain", Vec::new()).await;
     let groups = [draw_group(&admin, false).await, draw_group(&admin, true).await, plain.clone()];
 
@@ -204,7 +204,7 @@ async fn cancel(caller: Caller, group: Arc<Group>, jobs: Jobs, stopped: watch::R
         let (target, positions) = if caller.below(3) == 0 {
             let key = caller.below(caller.cluster.params.keys) as u8;
             group.history.lock().targeted_keys.insert(key);
-            // A record that the filter excludes is no job to cancel, and a later filter may deliver it.
+            // A cancellation does not select what the filter excludes, and a later filter may deliver that.
             let is_job = group.history.lock().excluded_key != Some(key);
             let positions: Vec<Position> =
                 jobs.lock().iter().filter(|job| job.key == key && is_job).map(|job| job.position).collect();

@@ -63,8 +63,9 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     let admin = Caller::new(&cluster, 1);
     let (log, transacted) = (name("log"), name("tx"));
     create(&admin, &log, params.partitions, 3, params.retention_bytes).await;
+    let mut background = JoinSet::new();
     if params.order_by_key {
-        tokio::spawn(allow_keys_everywhere(Caller::new(&cluster, 1), log.clone()));
+        background.spawn(allow_keys_everywhere(Caller::new(&cluster, 1), log.clone()));
     }
     create(&admin, &transacted, TRANSACTED, 3, None).await;
     let (queue, deliveries) = (GroupId::new("mail").expect("a name"), Deliveries::default());
