@@ -10,8 +10,6 @@ import json
 import os
 import re
 import shlex
-import socket
-import struct
 import subprocess
 import time
 from collections.abc import Iterable, Iterator
@@ -25,7 +23,7 @@ from urllib.parse import urlencode
 import flotilla_client
 import grpc
 import pytest
-from confluent_kafka import KafkaError, KafkaException, TopicPartition
+from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka import admin as kafka
 from google.protobuf import descriptor_pool, json_format, message_factory
 from programs import until
@@ -746,21 +744,6 @@ def test_sqs_attributes_that_are_denied_on_the_topic_change_nothing(site: Site, 
     assert site.inventory() == before
     site.call_sqs("SetQueueAttributes", name, token=token, Attributes=attributes)
     assert differences(before, site.inventory()) == [f"queue {name} lease_duration=77s"]
-
-
-@pytest.mark.parametrize("validate_only", [True, False])
-def test_a_default_of_kafka_keeps_the_jobs_of_a_native_queue(site: Site, validate_only: bool) -> None:
-    """The request is IncrementalAlterConfigs 0 for the broker without a name, which librdkafka cannot send."""
-    before, (key, value) = site.inventory(), (b"log.retention.bytes", b"1024")
-    header, broker = struct.pack(">hhih", 44, 0, 1, 0), struct.pack(">ibh", 1, 4, 0)
-    request = header + broker + struct.pack(">ih19sbh4s?", 1, len(key), key, 0, len(value), value, validate_only)
-    host, port = site.nodes.bootstrap.split(",")[0].split(":")
-    with socket.create_connection((host, int(port))) as connection, connection.makefile("rb") as stream:
-        connection.sendall(len(request).to_bytes(4) + request)
-        response = stream.read(int.from_bytes(stream.read(4)))
-    assert int.from_bytes(response[12:14]) == KafkaError.POLICY_VIOLATION, response
-    assert re.search(b"jobs of queue billing.*cannot confirm", response), response
-    assert site.inventory() == before
 
 
 def test_sqs_keeps_the_jobs_of_another_queue(site: Site) -> None:

@@ -102,7 +102,7 @@ def test_a_topics_schema_and_size_limit(cluster: Cluster, client: fc.Client) -> 
 def test_a_consumer_reports_a_deleted_topic(client: fc.Client, caplog: pytest.LogCaptureFixture) -> None:
     client.create_topic("deleted")
     with client.consumer("deleted", group="deleted", auto_commit=False):
-        client.delete_topic("deleted", confirm=True)
+        client.delete_topic("deleted")
         wait_for(lambda: "topic deleted was deleted" in caplog.text)
 
 

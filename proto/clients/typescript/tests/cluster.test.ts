@@ -117,7 +117,7 @@ describe("three nodes with TLS and tokens", { concurrency: 3, skip }, () => {
     await using own = await flotilla.connect(endpoints, { cafile, token, logger });
     await own.createTopic("deleted");
     await own.consumer("deleted", { group: "deleted", autoCommit: false });
-    await client.deleteTopic("deleted", { confirm: true });
+    await client.deleteTopic("deleted");
     while (!warnings.join().includes("topic deleted was deleted")) await setTimeout(20, null, { signal: t.signal });
   });
 

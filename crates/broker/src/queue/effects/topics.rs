@@ -215,7 +215,10 @@ impl QueueManager {
         let (is_visible, reader) = self.describe_reader(context, "group", group, topic);
         let message = format!("delete {} of {reader} in topic {}", count.of("committed offset"), topic.name);
         // A commit shows that the group is in use again, so its deletion needs another confirmation.
-        let identity = format!("{} {:?}", topic.id, (reach == Reach::Named).then_some(selected));
+        let identity = format!("{} {:?}", topic.id, (reach == Reach::Named).then_some(&selected));
+        // A group that has only started in empty partitions loses no progress.
+        let has_progress = count == Count::Unknown || selected.iter().any(|(_, offset)| *offset > 0);
+        let reach = if has_progress { reach } else { Reach::Named };
         let effect = Planned::new(EffectKind::Offsets, group.as_str(), &identity, reach, message)
             .in_topic(topic.name.as_str());
         (count != Count::Exact(0)).then(|| effect.counting(count).visible_if(is_visible))
