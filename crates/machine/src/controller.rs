@@ -438,6 +438,7 @@ impl Controller {
                 access.create_token(&NewToken { id, principal, hash, expires_at, replaces, now }, changes)
             }
             Command::RevokeToken { id, now } => access.revoke_token(*id, *now, changes),
+            Command::EraseToken { id, now } => access.erase_token(*id, *now, changes),
             Command::Grant { principal, resource, operations } => {
                 access.change_acl((principal.as_str(), resource), Some((*operations).into()), None, changes)
             }

@@ -737,6 +737,7 @@ fn commands_and_rows_of_level_18_keep_their_bytes_and_their_level() {
     for command in [
         Command::Controller(controller::Command::MigrateTopics {}),
         Command::Controller(controller::Command::SetAwaitingReplicas { topic, is_awaiting: true }),
+        Command::Controller(controller::Command::EraseToken { id: TokenId(1), now: 5 }),
         Command::Queue(flotilla_machine::queue::Command::Drop {
             group,
             created: LogIndex(2),

@@ -247,7 +247,11 @@ impl Admin {
             }
             Change::RevokeToken { id } => {
                 token = Some(id);
-                Command::RevokeToken { id, now }
+                if self.has_level(FeatureLevel::V0_5) {
+                    Command::EraseToken { id, now }
+                } else {
+                    Command::RevokeToken { id, now }
+                }
             }
             Change::Grant(granted) => {
                 let Rule { principal, resource, operations } = rule.insert(granted).clone();

@@ -19,7 +19,11 @@ impl Core {
         if self.serving.is_err() || routes.cluster.is_none() {
             return Err(Denied::NotReady);
         }
-        let known = routes.access.tokens().get(&id).filter(|token| token.hash.matches(hash));
+        let known = routes.access.tokens().get(&id);
+        if known.is_some_and(flotilla_machine::controller::Token::is_erased) {
+            return Err(Denied::Revoked(id));
+        }
+        let known = known.filter(|token| token.hash.matches(hash));
         let token = known.ok_or_else(|| self.refusal(Denied::UnknownToken))?;
         let now = self.clock.wall();
         if token.has_ended(now) {
@@ -144,8 +148,8 @@ impl Core {
             }
             ShownToken::Provided { ends_at } => ends_at,
             ShownToken::Own(id) => match routes.access.tokens().get(&id) {
-                Some(token) => token.ends_at()?,
-                None => return Some(Duration::ZERO),
+                Some(token) if !token.is_erased() => token.ends_at()?,
+                _ => return Some(Duration::ZERO),
             },
         };
         Some(Duration::from_millis(ends_at.saturating_sub(self.clock.wall()).max(0).unsigned_abs()))

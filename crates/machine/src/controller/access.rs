@@ -27,6 +27,7 @@ pub const QUOTAS_MAX: usize = 10_000;
 pub const EVERYBODY: &str = "*";
 /// A token that has ended stays in lists for 30 days; the next new token removes it.
 const ENDED_KEPT_MS: i64 = 30 * 24 * 60 * 60 * 1000;
+const ERASED: TokenHash = TokenHash([0; 32]);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
@@ -47,6 +48,11 @@ impl Token {
     /// When it ended, or will end.
     pub fn ends_at(&self) -> Option<TimestampMs> {
         self.expires_at.into_iter().chain(self.revoked_at).min()
+    }
+
+    /// Whether a revocation has erased its hash, so that it stays invalid if the clocks are set back.
+    pub fn is_erased(&self) -> bool {
+        self.revoked_at.is_some() && self.hash == ERASED
     }
 
     /// Whether it has ended by `now`.
@@ -129,7 +135,7 @@ impl Access {
         now: TimestampMs,
     ) -> Result<(TokenId, Token), Refusal> {
         let token = self.tokens.get(&id).ok_or(Refusal::TokenUnknown { id })?;
-        if token.principal != principal || token.has_ended(now) {
+        if token.principal != principal || token.has_ended(now) || token.is_erased() {
             let expected = "expected a valid token of the same principal";
             return Err(Refusal::Invalid { field: "token_id", value: id.to_string(), expected });
         }
@@ -148,6 +154,18 @@ impl Access {
             let token = Token { revoked_at: Some(now), ..token.clone() };
             self.put_token(id, token, changes);
         }
+        Ok(Outcome::TokenRevoked { id })
+    }
+
+    pub(super) fn erase_token(
+        &mut self,
+        id: TokenId,
+        now: TimestampMs,
+        changes: &mut WriteSet,
+    ) -> Result<Outcome, Refusal> {
+        let token = self.tokens.get(&id).ok_or(Refusal::TokenUnknown { id })?;
+        let revoked_at = Some(token.revoked_at.map_or(now, |end| end.min(now)));
+        self.put_token(id, Token { revoked_at, hash: ERASED, ..token.clone() }, changes);
         Ok(Outcome::TokenRevoked { id })
     }
 

@@ -180,6 +180,9 @@ pub enum Command {
     /// Ends a token at once.
     #[kind(46, BASE)]
     RevokeToken { id: TokenId, now: TimestampMs },
+    /// Like `RevokeToken`, and erases the token's hash.
+    #[kind(152, V0_5)]
+    EraseToken { id: TokenId, now: TimestampMs },
     /// Allows a principal more operations on a resource.
     #[kind(47, BASE)]
     Grant {

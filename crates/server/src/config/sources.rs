@@ -74,9 +74,10 @@ const LISTENER_PATHS: [&str; 3] = ["certificate", "key", "ca"];
 
 /// Variables with our prefix that are not the node's settings: the server's own options, the service unit's, the command
 /// line tool's, those of scripts and tests, and the faults and mutants of test builds.
-const NOT_SETTINGS: [&str; 18] = [
+const NOT_SETTINGS: [&str; 19] = [
     "ALLOW_PLAINTEXT",
     "ARGS",
+    "BAGGAGE",
     "BIN",
     "CAFILE",
     "CERT",

@@ -60,10 +60,15 @@ class Case:
     headers: dict[str, str] = field(default_factory=dict)
     size: int = 1
     limit: int = 1 << 20
+    sends_baggage: str = "true"
 
 
 CASES = {
     "whole context": Case(ALL, CONTINUED | {"user": "ann"}),
+    "default settings": Case(TRACE, CONTINUED, sends_baggage=""),
+    "own baggage with default settings": Case(
+        TRACE, CONTINUED | {"user": "bob"}, headers={"baggage": "user=bob"}, sends_baggage=""
+    ),
     "no context": Case([], {}, Context()),
     "only baggage": Case(["baggage"], {"user": "ann"}, BAGGAGE),
     "unsampled": Case(ALL, {"state": "v=1", "user": "ann", "unsampled": True}, caller(0)),
@@ -113,6 +118,7 @@ def observe(record: fc.Record) -> object:
 @each_api
 @pytest.mark.parametrize("case", CASES.values(), ids=list(CASES))
 def test_the_context_arrives(server: DevServer, monkeypatch: pytest.MonkeyPatch, api: Api, case: Case) -> None:
+    monkeypatch.setenv("FLOTILLA_BAGGAGE", case.sends_baggage)
     topic, value = uuid4().hex, Random(0).randbytes(case.size)
     expected = [([*case.headers, *case.added], case.seen)] * 4
 

@@ -51,6 +51,8 @@ export function outgoing(own: Headers): Outgoing {
   const trace = traceHeaders(context);
   const all: Carrier = {};
   withPropagator((propagator) => propagator.inject(context, all, setter));
+  // Baggage often identifies users, and every reader of the topic could see it.
+  if (all.baggage && !["true", "1"].includes(process.env.FLOTILLA_BAGGAGE?.trim() ?? "")) delete all.baggage;
   const missing = (carrier: Carrier) => Object.entries(carrier).filter(([name]) => !own.some(([key]) => key === name));
   return {
     parent: trace.traceparent ? api.trace.getSpanContext(context) : undefined,

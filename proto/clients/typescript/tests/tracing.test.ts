@@ -48,6 +48,7 @@ interface Case {
   headers?: Record<string, string>;
   bytes?: number;
   limit?: number;
+  sendsBaggage?: string;
   added: string[];
   seen: { parent?: string; state?: string; user?: string; tenant?: string; unsampled?: true };
 }
@@ -55,6 +56,8 @@ interface Case {
 const filler = (length: number) => Object.fromEntries(Array.from({ length }, (_, index) => [`h${index}`, ""]));
 const CASES: Record<string, Case> = {
   "whole context": { added: ALL, seen: { ...CONTINUED, user: "ann" } },
+  "default settings": { sendsBaggage: "", added: TRACE, seen: CONTINUED },
+  "default settings without a propagator": { sendsBaggage: "", propagator: null, added: TRACE, seen: CONTINUED },
   "no context": { context: api.ROOT_CONTEXT, added: [], seen: {} },
   "only baggage": { context: BAGGAGE, added: ["baggage"], seen: { user: "ann" } },
   unsampled: {
@@ -128,6 +131,7 @@ test("the context arrives", { skip }, async (t) => {
   for (const [name, row] of Object.entries(CASES)) {
     const { context = CALLER, propagator = STANDARD, headers = {}, bytes = 1, limit = 1 << 20, added, seen } = row;
     await t.test(name, async () => {
+      process.env.FLOTILLA_BAGGAGE = row.sendsBaggage ?? "true";
       api.propagation.disable();
       if (propagator) api.propagation.setGlobalPropagator(propagator);
       await client.updateTopic("t", { maxBatchBytes: limit });

@@ -42,6 +42,7 @@ async fn default_settings_lose_nothing() {
         "a unique job runs twice", "UpdateTopic, UpdateGroup" => split_unique();
         "a deleted key returns", "UpdateTopic" => compacted_growth();
         "a delay depends on the sender's clock", "Log.Produce" => wrong_clock();
+        "a revoked token returns", "RevokeToken" => revoked_token();
         "a worker's filter outlasts the declaration", "CreateQueue" => declared_filter();
     };
     for (fault, entrance, check) in rows {
@@ -469,6 +470,22 @@ async fn wrong_clock() {
     assert_eq!(remaining(&node, &group()).await, (Vec::new(), 0));
     node.skip(DAY / 24);
     assert_eq!(remaining(&node, &group()).await, (vec![0], 0));
+}
+
+async fn revoked_token() {
+    let (node, caller) = (start(1, TopicSettings::default()).await, administrator());
+    let (id, hash) = (flotilla_types::TokenId(1), flotilla_types::TokenHash([1; 32]));
+    let new = crate::admin::NewToken { id, hash, lifetime: None };
+    node.broker.create_token(&caller, "billing".to_owned(), new).await.unwrap();
+    let stream = crate::Context { token: Some(crate::ShownToken::Own(id)), ..context() };
+    assert!(node.broker.authenticate(id, &hash).is_ok() && !node.broker.core.has_token_ended(&stream));
+    node.clock.advance(DAY);
+    let (revoked, _) = node.broker.revoke_token(&caller, id).await.unwrap();
+    node.clock.set_back(DAY);
+    sleep(ROUNDS).await;
+    assert!(revoked.revoked_at > Some(node.broker.core.clock.wall()));
+    assert_eq!(node.broker.authenticate(id, &hash), Err(crate::Denied::Revoked(id)));
+    assert!(node.broker.core.has_token_ended(&stream));
 }
 
 async fn declared_filter() {

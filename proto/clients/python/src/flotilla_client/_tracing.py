@@ -1,5 +1,6 @@
 """OpenTelemetry spans and context propagation, if the application has installed OpenTelemetry."""
 
+import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cache
@@ -57,6 +58,9 @@ def outgoing(own: Headers) -> tuple["Parent | None", list[Headers]]:
     try:
         carrier: dict[str, object] = {}
         _propagator_getter()().inject(carrier)
+        # Baggage often identifies users, and every reader of the topic could see it.
+        if "baggage" in carrier and os.environ.get("FLOTILLA_BAGGAGE", "").strip() not in ("true", "1"):
+            del carrier["baggage"]
         extras = [(name, str(value).encode()) for name, value in carrier.items() if name not in names and name not in w3c]
     except Exception as error:
         _warn(error)
