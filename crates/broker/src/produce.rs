@@ -194,7 +194,10 @@ impl Writer {
         };
         of_partition.ticket = ticket;
         let dedup_window = dedup::window(
-            topic.resolved.dedup_window,
+            topic
+                .resolved
+                .dedup_window
+                .filter(|_| !request.has_copies || topic.config.dedup_window.is_some()),
             request.default_dedup_window,
             self.has_level(flotilla_types::FeatureLevel::V0_4),
         );
@@ -318,7 +321,7 @@ impl Writer {
     ) -> Result<(), Error> {
         match topic.resolved.retention {
             Some(retention)
-                if delay_ms >= retention.as_millis() as i64 && !self.has_queue_group(topic, shard) =>
+                if delay_ms >= retention.as_millis() as i64 && !self.has_queue_group(topic, Some(shard)) =>
             {
                 Err(Error::NoQueue { topic: topic.name.clone(), retention })
             }
@@ -327,10 +330,11 @@ impl Writer {
     }
 
     /// A new partition may lack the groups of its topic, and this node's replica of the controller may lag.
-    pub fn has_queue_group(&self, topic: &TopicRoute, shard: &flotilla_raft::Shard) -> bool {
-        shard.read(|state| state.partition().is_some_and(|partition| !partition.queues().is_empty()))
-            || self.read_controller(|state| state.queue_groups().of_topic(topic.id).next().is_some())
-                == Ok(true)
+    pub fn has_queue_group(&self, topic: &TopicRoute, shard: Option<&flotilla_raft::Shard>) -> bool {
+        shard.is_some_and(|shard| {
+            shard.read(|state| state.partition().is_some_and(|of| !of.queues().is_empty()))
+        }) || self.read_controller(|state| state.queue_groups().of_topic(topic.id).next().is_some())
+            == Ok(true)
     }
 
     fn rules(&self, topic: &TopicRoute) -> Rules {

@@ -420,7 +420,9 @@ impl Sending {
                 return Err(Failed::Input(self.records.invalid(&cause).to_string()));
             }
         }
-        let is_copy = info.is_copy;
+        if info.is_copy {
+            target.declare_copies();
+        }
         let schema_id = match &self.encoder {
             Some(encoder) => encoder
                 .encode(&mut record, info)
@@ -438,7 +440,7 @@ impl Sending {
             .expire_after(self.arguments.expire_after);
         let sent = target.send(&self.arguments.topic, self.partition, record).await;
         self.progress.count(bytes);
-        let origin = Origin { number: self.progress.records, line: self.records.line(), is_copy };
+        let origin = Origin { number: self.progress.records, line: self.records.line() };
         let delivery = sent.map_err(|error| self.deliveries.rejected(origin, error))?;
         self.deliveries.push(origin, bytes, delivery);
         if origin.number.is_multiple_of(1_024) {

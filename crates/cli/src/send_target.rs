@@ -11,6 +11,13 @@ pub(crate) enum SendTarget<'a> {
 }
 
 impl SendTarget<'_> {
+    pub(crate) fn declare_copies(self) {
+        match self {
+            Self::Producer(producer) => producer.declare_copies(),
+            Self::Transaction(transaction) => transaction.declare_copies(),
+        }
+    }
+
     pub(crate) async fn send(
         self,
         topic: &str,

@@ -430,6 +430,7 @@ impl Pipeline {
             traceparent: sent.trace.as_ref().map_or_else(String::new, |trace| trace.traceparent()),
             tracestate: sent.trace.as_ref().map_or_else(String::new, |trace| trace.tracestate()),
             jobs: self.shared.sends_jobs.load(std::sync::atomic::Ordering::Relaxed),
+            copies: self.shared.sends_copies.load(std::sync::atomic::Ordering::Relaxed),
         }
     }
 

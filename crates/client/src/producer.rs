@@ -75,6 +75,7 @@ pub(crate) struct Shared {
     pub(crate) budget: Budget,
     pub(crate) identities: Identities,
     pub(crate) sends_jobs: AtomicBool,
+    pub(crate) sends_copies: AtomicBool,
     /// Bytes that more records may take.
     buffer: Arc<Semaphore>,
     /// Batches that have not ended, by id.
@@ -209,6 +210,7 @@ impl Producer {
             budget: Budget::new(),
             identities: Identities::default(),
             sends_jobs: AtomicBool::new(false),
+            sends_copies: AtomicBool::new(false),
             buffer: Arc::new(Semaphore::new(options.buffer_bytes)),
             unsettled: Mutex::new(BTreeSet::new()),
             batch_ended: Notify::new(),
@@ -273,6 +275,12 @@ impl Producer {
     pub fn for_jobs(self) -> Self {
         self.shared.sends_jobs.store(true, Ordering::Relaxed);
         self
+    }
+
+    /// Declares that its records are copies of stored ones, which may have reused their message IDs. From now on, only a
+    /// deduplication window that a topic sets applies to them, and not the default one.
+    pub fn declare_copies(&self) {
+        self.shared.sends_copies.store(true, Ordering::Relaxed);
     }
 
     /// Queues a record for the partition that [`crate::partitioner`] selects. If the buffer is full, waits

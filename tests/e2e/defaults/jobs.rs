@@ -24,6 +24,9 @@ fn job_without_group(cluster: &Cluster) {
     assert_eq!(flotilla(cluster, "queue send early job --delay 9d", "").succeeded().out, "early/0@0\n");
     assert_eq!(flotilla(cluster, "queue job early/0@0 -o json", "").json()["state"], "DELAYED");
     flotilla(cluster, "queue create early --max-deliveries 2", "").succeeded();
+    flotilla(cluster, "topic create relayed", "").succeeded();
+    flotilla(cluster, "queue send relayed job --forward", "").succeeded();
+    assert_eq!(flotilla(cluster, "queue job relayed/0@0 -o json", "").json()["state"], "WAITING");
 }
 
 fn delay_without_group(cluster: &Cluster) {
@@ -41,19 +44,24 @@ fn message_ids(cluster: &Cluster) {
         }
         assert_eq!(flotilla(cluster, &format!("consume {topic} --until-end"), "").out, stored);
     }
+    refused(cluster, "topic update resent -p 2", "", "set its dedup_window to 0");
+    flotilla(cluster, "topic update resent -p 2 --dedup-window 0", "").succeeded();
 }
 
 fn copied_ids(cluster: &Cluster) {
-    for create in ["original --dedup-window 0", "copied", "resumed"] {
-        flotilla(cluster, &format!("topic create {create}"), "").succeeded();
-    }
+    flotilla(cluster, "topic create original --dedup-window 0", "").succeeded();
     let records = ["a", "b"].map(|value| format!("{{\"value\": \"{value}\", \"message_id\": \"1\"}}\n"));
     flotilla(cluster, "produce original -f json", &records.concat()).succeeded();
     let copy = flotilla(cluster, "consume original --until-end -f json", "").succeeded().out;
-    refused(cluster, "produce copied -f json", &copy, "--dedup-window 0");
-    for _ in 0..2 {
-        flotilla(cluster, "produce resumed -f json", copy.lines().next().expect("it has records"))
-            .succeeded();
+    for (topic, settings, options, stored) in [
+        ("copied", "", "", "a\nb\n"),
+        ("copied-forwarded", "", "--forward", "a\nb\n"),
+        ("copied-atomically", "", "--transactional-id copier", "a\nb\n"),
+        ("copied-once", "--dedup-window 5m", "", "a\n"),
+    ] {
+        flotilla(cluster, format!("topic create {topic} {settings}").trim(), "").succeeded();
+        flotilla(cluster, format!("produce {topic} -f json {options}").trim(), &copy).succeeded();
+        assert_eq!(flotilla(cluster, &format!("consume {topic} --until-end"), "").out, stored, "{topic}");
     }
 }
 

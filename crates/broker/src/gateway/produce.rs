@@ -60,6 +60,8 @@ declare_request! {
         expected_offset: Option<Offset>,
         transactional_id: Option<TransactionalId>,
         default_dedup_window: Option<Duration>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        has_copies: bool,
         timeout: Duration,
         /// The client's context, for a batch that the sender does not trace.
         traceparent: String,
@@ -83,6 +85,7 @@ impl ForwardProduce {
             expected_offset: request.expected_offset,
             transactional_id: request.transactional_id,
             default_dedup_window: request.default_dedup_window,
+            has_copies: request.has_copies,
             timeout: request.timeout,
             traceparent: carried.context().map(|context| context.to_string()).unwrap_or_default(),
             tracestate: current()
@@ -223,6 +226,7 @@ impl Gateway {
         };
         let request = produce::Request {
             has_jobs: false,
+            has_copies: request.has_copies,
             topic: request.topic,
             partition: request.partition,
             topic_id: request.topic_id,

@@ -34,6 +34,7 @@ impl GroupCoordinator {
             self.warn_of_long_rebalances();
             self.measure_groups().await;
             for (shard, now) in self.deletable_coordinators() {
+                self.store_added_offsets(&shard, now).await;
                 self.evict_abandoned(&shard, now).await;
             }
             if round.is_multiple_of(EXPIRY_ROUNDS) {

@@ -24,7 +24,9 @@ use crate::routes::{PartitionRoute, Routes, TopicRoute};
 use flotilla_machine::groups::{Command, Groups as Rules, OffsetCommit, Refusal, TopicMetadata};
 use flotilla_raft::Shard;
 use flotilla_types::limits::OFFSET_COMMITS_MAX;
-use flotilla_types::{Failure, GroupEpoch, GroupId, NodeId, Offset, PartitionId, Reason, ShardId, TopicId};
+use flotilla_types::{
+    Failure, GroupEpoch, GroupId, NodeId, Offset, PartitionId, Reason, ShardId, TimestampMs, TopicId,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -141,6 +143,48 @@ impl GroupCoordinator {
             self.store_starts(shard, &key.group, command).await?;
         }
         Ok(())
+    }
+
+    /// Starts the groups without members at 0 in the partitions that were recently added to their topics.
+    pub(super) async fn store_added_offsets(&self, shard: &Shard, now: TimestampMs) {
+        let routes = self.routes();
+        let added = |topic: &Arc<TopicRoute>| {
+            let first = topic
+                .earlier_counts
+                .iter()
+                .filter(|(_, until)| *until > now)
+                .map(|(count, _)| *count)
+                .min()?;
+            Some((topic.id, first..topic.partitions.len() as u32))
+        };
+        for (topic, partitions) in routes.topics.values().filter_map(added).collect::<Vec<_>>() {
+            let missing = |groups: &Rules, id: &GroupId| {
+                let Some(group) = groups.get(id).filter(|group| group.member_count() == 0) else {
+                    return Vec::new();
+                };
+                let has_read = group.offsets().keys().any(|(of, _)| *of == topic);
+                let is_missing = |partition: &PartitionId| {
+                    has_read
+                        && group.offset(topic, *partition).is_none()
+                        && groups.pending(id, topic, *partition).is_none()
+                };
+                let starts = partitions.clone().map(PartitionId).filter(is_missing).take(OFFSET_COMMITS_MAX);
+                starts.map(|partition| start_offset(topic, partition, 0)).collect()
+            };
+            let ids = look(shard, |groups| {
+                let ids = groups.iter().map(|(id, _)| id).filter(|id| !missing(groups, id).is_empty());
+                ids.cloned().collect::<Vec<_>>()
+            });
+            for group in ids.unwrap_or_default() {
+                let offsets = look(shard, |groups| missing(groups, &group)).unwrap_or_default();
+                if !offsets.is_empty() {
+                    let command =
+                        Command::Commit { group: group.clone(), member: None, number: 0, offsets, now };
+                    // The next round repeats it after a failure.
+                    self.store_starts(shard, &group, command).await.ok();
+                }
+            }
+        }
     }
 
     async fn store_starts(&self, shard: &Shard, group: &GroupId, command: Command) -> Result<(), Error> {

@@ -3,6 +3,7 @@
 //! | Writer | Window |
 //! | --- | --- |
 //! | A client that builds its batches, whose retries have sequence numbers | the topic's `dedup_window`, unless that is 0 |
+//! | The same, with copies of stored records | only a window that the topic sets |
 //! | A caller for which the node builds them, whose retries have only the IDs | the topic's, or five minutes if that is 0 |
 //! | The cluster, for dead letters and their replays | one day |
 //!

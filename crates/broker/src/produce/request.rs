@@ -31,6 +31,8 @@ pub struct Request {
     pub default_dedup_window: Option<Duration>,
     /// Whether the records are jobs, which require the topic to have a queue group.
     pub has_jobs: bool,
+    /// Whether the records are copies of stored ones, to which the default deduplication window does not apply.
+    pub has_copies: bool,
     /// How long to wait for the outcome; zero = the node's default.
     pub timeout: Duration,
     /// From [`Broker::start_produce_trace`](crate::Broker::start_produce_trace). If `None`, the trace starts with the call.
@@ -60,6 +62,7 @@ impl Request {
             transactional_id: None,
             default_dedup_window: None,
             has_jobs: false,
+            has_copies: false,
             timeout: Duration::ZERO,
             trace: None,
         }

@@ -16,16 +16,12 @@ const IN_FLIGHT_MAX: usize = 200_000;
 /// Output that waits for a commit moves to a temporary file at this size.
 const SPOOL_MAX_BYTES: usize = 8 << 20;
 const PRINT_BYTES: u64 = 64 << 10;
-const REUSED_ID: &str = "the record was not copied, because an earlier one of the input has its message ID; copy to a topic \
-    that is created with `--dedup-window 0`, or remove the field message_id";
 
-/// The position of a record in the input. Both numbers count from 1.
+/// The position of a record in the input. Both fields count from 1.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
     pub number: u64,
     pub line: usize,
-    /// Whether it is a copy of a stored record.
-    pub is_copy: bool,
 }
 
 /// The line that is printed for each stored record.
@@ -106,9 +102,6 @@ impl Deliveries {
             let (origin, bytes) = (oldest.origin, oldest.bytes);
             self.in_flight.pop_front();
             result = match outcome {
-                Ok(delivered) if origin.is_copy && self.acknowledged.has_stored(&delivered) => {
-                    Err(self.fail(origin, Error::fatal(Reason::InvalidArgument, REUSED_ID)))
-                }
                 Ok(delivered) => self.count(bytes, &delivered),
                 Err(error) if is_abort(&error) => Err(self.rejected(origin, error)),
                 Err(error) => Err(self.fail(origin, error)),
@@ -167,7 +160,7 @@ impl Deliveries {
         }
     }
 
-    fn fail(&mut self, Origin { number, line, .. }: Origin, error: Error) -> Failed {
+    fn fail(&mut self, Origin { number, line }: Origin, error: Error) -> Failed {
         if !std::mem::replace(&mut self.has_reported_failure, true) {
             eprintln!("record {number} failed (line {line} of the input)");
         }

@@ -30,8 +30,6 @@ pub(super) struct Summary {
     pub transactions: Option<u64>,
     /// Records, first and last offset.
     partitions: BTreeMap<PartitionId, (u64, u64, u64)>,
-    /// The first and last offset of the records that were not duplicates.
-    appended: BTreeMap<PartitionId, (u64, u64)>,
 }
 
 impl Summary {
@@ -44,15 +42,6 @@ impl Summary {
         *records += 1;
         *first = offset.min(*first);
         *last = offset.max(*last);
-        if !stored.duplicate {
-            self.appended.entry(stored.partition).or_insert((offset, offset)).1 = offset;
-        }
-    }
-
-    /// Whether a record is a duplicate of another one that this command has stored.
-    pub fn has_stored(&self, record: &Delivered) -> bool {
-        let contains = |(first, last): &(u64, u64)| (*first..=*last).contains(&record.offset.get());
-        record.duplicate && self.appended.get(&record.partition).is_some_and(contains)
     }
 
     /// The end of the last progress line.

@@ -65,6 +65,11 @@ impl Transaction<'_> {
         Self { core, scope, included, session: Some(session), _one_at_a_time: PhantomData }
     }
 
+    /// Like [`Producer::declare_copies`](crate::Producer::declare_copies). It also applies to later transactions.
+    pub fn declare_copies(&self) {
+        self.core.producer.declare_copies();
+    }
+
     /// Queues a record, like [`Producer::send`](crate::Producer::send). The delivery does not need to be
     /// awaited: the commit waits for all deliveries and fails if any of them failed.
     ///

@@ -3888,6 +3888,10 @@ pub struct ProduceRequest {
     /// its name, as a worker would. A caller that may not read both gets NOT_FOUND.
     #[prost(bool, tag = "12")]
     pub jobs: bool,
+    /// Whether the records are copies of stored ones, which may have reused their message IDs. Only a
+    /// deduplication window that the topic sets applies to them, and not the default one.
+    #[prost(bool, tag = "13")]
+    pub copies: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceResponse {

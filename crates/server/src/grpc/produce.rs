@@ -280,6 +280,7 @@ fn request_from_wire(
         transactional_id,
         default_dedup_window: None,
         has_jobs: wire.jobs,
+        has_copies: wire.copies,
         timeout: Duration::from_millis(timeout_ms),
         trace: None,
     })

@@ -52,10 +52,13 @@ impl Broker {
         request: produce::Request,
         carried: Carried,
     ) -> (Duration, Result<Forwarded, Rejected>) {
-        (
-            self.charge_batch(context, request.body.len()),
-            self.gateway.produce(context, request, carried).await,
-        )
+        let throttle_time = self.charge_batch(context, request.body.len());
+        if request.has_jobs
+            && let Err(failure) = self.ensure_queue_of_jobs(context, &request).await
+        {
+            return (throttle_time, Err(failure.into()));
+        }
+        (throttle_time, self.gateway.produce(context, request, carried).await)
     }
 
     /// Like [`Broker::receive`]. With [`Context::forwarding`], another node may lead the partitions.

@@ -123,12 +123,15 @@ impl Broker {
         let Ok((route, placed)) = routes.find(name, request.partition, request.topic_id) else {
             return Ok(());
         };
-        let Some(shard) = self.core.shard(placed.shard) else { return Ok(()) };
+        let shard = self.core.shard(placed.shard);
+        let has_group = || self.writer.has_queue_group(route, shard.as_deref());
         // Below level 18, such a group would prevent the creation of its queue.
-        if self.writer.has_queue_group(route, &shard)
-            || !may(topic(Permission::Write, name))
-            || !self.has_level(FeatureLevel::V0_5)
-        {
+        if has_group() || !may(topic(Permission::Write, name)) || !self.has_level(FeatureLevel::V0_5) {
+            return Ok(());
+        }
+        // A node that forwards the batch may not know a new group yet.
+        self.core.freshen().await.map_err(|error| Failure { outcome_unknown: false, ..error.describe() })?;
+        if has_group() {
             return Ok(());
         }
         match GroupId::new(name.as_str()) {

@@ -43,17 +43,20 @@ impl QueueManager {
         assignment: Option<&[Vec<NodeId>]>,
     ) -> Result<Topic, admin::Error> {
         if let Some(after) = update.new_partition_count() {
-            self.check_growth(&update.name, after).await?;
+            self.check_growth(&update, after).await?;
         }
         self.check_key_changes(&update).await?;
         self.admin.update_topic(context, update, assignment).await
     }
 
-    async fn check_growth(&self, topic: &TopicName, after: u32) -> Result<(), admin::Error> {
+    async fn check_growth(&self, update: &UpdateTopic, after: u32) -> Result<(), admin::Error> {
+        let topic = &update.name;
+        let sets_window = update.lists("config.dedup_window") && update.config.dedup_window.is_some();
         self.admin.freshen().await?;
         let before = self.routes().topics.get(topic).map(|route| route.partitions.len() as u32);
         let Some(before) = before.filter(|before| *before < after) else { return Ok(()) };
         match self.ordered_backlog(topic).await {
+            Ok(None) if sets_window && self.has_level(FeatureLevel::V0_5) => Ok(()),
             Ok(None) => self.check_message_ids(topic, before, after).await,
             Ok(Some((group, is_ordered, records))) => {
                 let (promise, remedy) = if is_ordered {

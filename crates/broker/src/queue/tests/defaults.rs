@@ -33,6 +33,7 @@ async fn default_settings_lose_nothing() {
         "a default size limit deletes jobs", "Kafka" => default_size_limit();
         "retention deletes the only copy", "dead letters" => letter_without_copy();
         "offsets expire", "consumer groups" => offsets_stay();
+        "a group skips an added partition", "UpdateTopic" => added_partition();
         "a full coordinator refuses new groups", "consumer groups" => eviction();
         "a topic keeps one replica", "CreateTopic" => replicas();
         "a message ID is ignored", "Log.Produce" => message_ids();
@@ -269,6 +270,17 @@ async fn offsets_stay() {
     node.broker.delete_topic(&context().granted(Vec::new()), &other, None).await.unwrap();
     node.broker.groups.expire_offsets().await;
     assert_eq!(offsets_in_coordinator(&node), 1);
+}
+
+async fn added_partition() {
+    let node = start(1, TopicSettings::default()).await;
+    let other = GroupId::new("other").unwrap();
+    node.topic("other", 1, TopicSettings::default()).await;
+    commit(&node, &group(), "orders", 0).await;
+    commit(&node, &other, "other", 0).await;
+    grow(&node, 3).await.unwrap();
+    sleep(ROUNDS).await;
+    assert_eq!([committed(&node, &group()).await, committed(&node, &other).await], [3, 1]);
 }
 
 async fn eviction() {

@@ -16,7 +16,7 @@ from flotilla_client._proto import errors_pb2 as flotilla__client_dot___proto_do
 from flotilla_client._proto import records_pb2 as flotilla__client_dot___proto_dot_records__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n flotilla_client/_proto/log.proto\x12\x12\x66lotilla_client.v1\x1a#flotilla_client/_proto/errors.proto\x1a$flotilla_client/_proto/records.proto\"\xd5\x02\n\x0eProduceRequest\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\x05\x12.\n\x05\x62\x61tch\x18\x04 \x01(\x0b\x32\x1f.flotilla_client.v1.RecordBatch\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x05\x12\x1d\n\x10transactional_id\x18\x07 \x01(\tH\x00\x88\x01\x01\x12\x1c\n\x0f\x65xpected_offset\x18\x08 \x01(\x03H\x01\x88\x01\x01\x12\x13\n\x0btraceparent\x18\t \x01(\t\x12\x12\n\ntracestate\x18\n \x01(\t\x12\x15\n\x08topic_id\x18\x0b \x01(\tH\x02\x88\x01\x01\x12\x0c\n\x04jobs\x18\x0c \x01(\x08\x42\x13\n\x11_transactional_idB\x12\n\x10_expected_offsetB\x0b\n\t_topic_idJ\x04\x08\x05\x10\x06\"\xeb\x02\n\x0fProduceResponse\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12(\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x19.flotilla_client.v1.Error\x12\x11\n\tpartition\x18\x03 \x01(\x05\x12\x13\n\x0b\x62\x61se_offset\x18\x04 \x01(\x03\x12\x17\n\x0flog_append_time\x18\x05 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x06 \x01(\x03\x12\x11\n\tduplicate\x18\x07 \x01(\x08\x12\x46\n\rrecord_errors\x18\x08 \x03(\x0b\x32/.flotilla_client.v1.ProduceResponse.RecordError\x12\x18\n\x10throttle_time_ms\x18\t \x01(\x03\x1a\x46\n\x0bRecordError\x12\r\n\x05index\x18\x01 \x01(\x05\x12(\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x19.flotilla_client.v1.Error\"\x8b\x02\n\x0c\x46\x65tchRequest\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".flotilla_client.v1.FetchPartition\x12\x11\n\tmin_bytes\x18\x02 \x01(\x05\x12\x11\n\tmax_bytes\x18\x03 \x01(\x05\x12\x13\n\x0bmax_wait_ms\x18\x04 \x01(\x05\x12;\n\x0fisolation_level\x18\x05 \x01(\x0e\x32\".flotilla_client.v1.IsolationLevel\x12*\n\x06\x66ilter\x18\x06 \x01(\x0b\x32\x1a.flotilla_client.v1.Filter\x12\x0e\n\x06sparse\x18\x07 \x01(\x08\x12\x0f\n\x07rack_id\x18\x08 \x01(\t\"\xf3\x01\n\x0e\x46\x65tchPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x14\n\x0c\x66\x65tch_offset\x18\x03 \x01(\x03\x12!\n\x14\x63urrent_leader_epoch\x18\x04 \x01(\x03H\x00\x88\x01\x01\x12\x1f\n\x12last_fetched_epoch\x18\x05 \x01(\x03H\x01\x88\x01\x01\x12\x11\n\tmax_bytes\x18\x06 \x01(\x05\x12\x15\n\x08topic_id\x18\x07 \x01(\tH\x02\x88\x01\x01\x42\x17\n\x15_current_leader_epochB\x15\n\x13_last_fetched_epochB\x0b\n\t_topic_id\"\xa4\x01\n\x06\x46ilter\x12\x0c\n\x04keys\x18\x01 \x03(\x0c\x12\x43\n\rheader_equals\x18\x02 \x03(\x0b\x32,.flotilla_client.v1.Filter.HeaderEqualsEntry\x12\x12\n\nexpression\x18\x03 \x01(\t\x1a\x33\n\x11HeaderEqualsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"c\n\rFetchResponse\x12\x38\n\npartitions\x18\x01 \x03(\x0b\x32$.flotilla_client.v1.FetchedPartition\x12\x18\n\x10throttle_time_ms\x18\x02 \x01(\x03\"\xb2\x03\n\x10\x46\x65tchedPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12(\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x19.flotilla_client.v1.Error\x12\x16\n\x0ehigh_watermark\x18\x04 \x01(\x03\x12\x1a\n\x12last_stable_offset\x18\x05 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x06 \x01(\x03\x12\x30\n\x07\x62\x61tches\x18\x07 \x03(\x0b\x32\x1f.flotilla_client.v1.RecordBatch\x12\x13\n\x0bnext_offset\x18\x08 \x01(\x03\x12\x1d\n\x10\x64iverging_offset\x18\t \x01(\x03H\x00\x88\x01\x01\x12\x0e\n\x06sparse\x18\n \x01(\x08\x12\x19\n\x0cleader_epoch\x18\x0b \x01(\x03H\x01\x88\x01\x01\x12\x11\n\tcompacted\x18\x0c \x01(\x08\x12:\n\x16preferred_read_replica\x18\r \x01(\x0b\x32\x1a.flotilla_client.v1.LeaderB\x13\n\x11_diverging_offsetB\x0f\n\r_leader_epoch\"\xd1\x04\n\x0e\x43onsumeRequest\x12\x37\n\x04open\x18\x01 \x01(\x0b\x32\'.flotilla_client.v1.ConsumeRequest.OpenH\x00\x12,\n\x06\x63redit\x18\x02 \x01(\x0b\x32\x1a.flotilla_client.v1.CreditH\x00\x12\x37\n\x04seek\x18\x03 \x01(\x0b\x32\'.flotilla_client.v1.ConsumeRequest.SeekH\x00\x1a\x9e\x02\n\x04Open\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".flotilla_client.v1.FetchPartition\x12;\n\x0fisolation_level\x18\x02 \x01(\x0e\x32\".flotilla_client.v1.IsolationLevel\x12*\n\x06\x66ilter\x18\x03 \x01(\x0b\x32\x1a.flotilla_client.v1.Filter\x12*\n\x06\x63redit\x18\x04 \x01(\x0b\x32\x1a.flotilla_client.v1.Credit\x12\x10\n\x08group_id\x18\x05 \x01(\t\x12\x11\n\tmember_id\x18\x06 \x01(\t\x12\x14\n\x0cmember_epoch\x18\x07 \x01(\x03\x12\x0e\n\x06sparse\x18\x08 \x01(\x08\x1as\n\x04Seek\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".flotilla_client.v1.FetchPartition\x12\x33\n\x07removed\x18\x02 \x03(\x0b\x32\".flotilla_client.v1.TopicPartitionB\t\n\x07request\"(\n\x06\x43redit\x12\r\n\x05\x62ytes\x18\x01 \x01(\x03\x12\x0f\n\x07records\x18\x02 \x01(\x03\"\xf2\x01\n\x0f\x43onsumeResponse\x12\x35\n\x05\x62\x61tch\x18\x01 \x01(\x0b\x32$.flotilla_client.v1.FetchedPartitionH\x00\x12\x42\n\tkeepalive\x18\x02 \x01(\x0b\x32-.flotilla_client.v1.ConsumeResponse.KeepaliveH\x00\x12\x12\n\nseek_count\x18\x03 \x01(\x04\x1a\x44\n\tKeepalive\x12\x37\n\tpositions\x18\x01 \x03(\x0b\x32$.flotilla_client.v1.FetchedPartitionB\n\n\x08response\"\x85\x02\n\x12ListOffsetsRequest\x12=\n\x07queries\x18\x01 \x03(\x0b\x32,.flotilla_client.v1.ListOffsetsRequest.Query\x12;\n\x0fisolation_level\x18\x02 \x01(\x0e\x32\".flotilla_client.v1.IsolationLevel\x1as\n\x05Query\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x12\n\x08\x65\x61rliest\x18\x03 \x01(\x08H\x00\x12\x10\n\x06latest\x18\x04 \x01(\x08H\x00\x12\x16\n\x0ctimestamp_ms\x18\x05 \x01(\x03H\x00\x42\n\n\x08position\"\xe9\x01\n\x13ListOffsetsResponse\x12?\n\x07results\x18\x01 \x03(\x0b\x32..flotilla_client.v1.ListOffsetsResponse.Result\x1a\x90\x01\n\x06Result\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12(\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x19.flotilla_client.v1.Error\x12\x0e\n\x06offset\x18\x04 \x01(\x03\x12\x14\n\x0ctimestamp_ms\x18\x05 \x01(\x03\x12\x14\n\x0cleader_epoch\x18\x06 \x01(\x03\x32\xe3\x02\n\x03Log\x12V\n\x07Produce\x12\".flotilla_client.v1.ProduceRequest\x1a#.flotilla_client.v1.ProduceResponse(\x01\x30\x01\x12L\n\x05\x46\x65tch\x12 .flotilla_client.v1.FetchRequest\x1a!.flotilla_client.v1.FetchResponse\x12V\n\x07\x43onsume\x12\".flotilla_client.v1.ConsumeRequest\x1a#.flotilla_client.v1.ConsumeResponse(\x01\x30\x01\x12^\n\x0bListOffsets\x12&.flotilla_client.v1.ListOffsetsRequest\x1a\'.flotilla_client.v1.ListOffsetsResponseB)\n\x0b\x66lotilla.v1Z\x0c./flotillapb\xaa\x02\x0b\x46lotilla.V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n flotilla_client/_proto/log.proto\x12\x12\x66lotilla_client.v1\x1a#flotilla_client/_proto/errors.proto\x1a$flotilla_client/_proto/records.proto\"\xe5\x02\n\x0eProduceRequest\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\x05\x12.\n\x05\x62\x61tch\x18\x04 \x01(\x0b\x32\x1f.flotilla_client.v1.RecordBatch\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x05\x12\x1d\n\x10transactional_id\x18\x07 \x01(\tH\x00\x88\x01\x01\x12\x1c\n\x0f\x65xpected_offset\x18\x08 \x01(\x03H\x01\x88\x01\x01\x12\x13\n\x0btraceparent\x18\t \x01(\t\x12\x12\n\ntracestate\x18\n \x01(\t\x12\x15\n\x08topic_id\x18\x0b \x01(\tH\x02\x88\x01\x01\x12\x0c\n\x04jobs\x18\x0c \x01(\x08\x12\x0e\n\x06\x63opies\x18\r \x01(\x08\x42\x13\n\x11_transactional_idB\x12\n\x10_expected_offsetB\x0b\n\t_topic_idJ\x04\x08\x05\x10\x06\"\xeb\x02\n\x0fProduceResponse\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12(\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x19.flotilla_client.v1.Error\x12\x11\n\tpartition\x18\x03 \x01(\x05\x12\x13\n\x0b\x62\x61se_offset\x18\x04 \x01(\x03\x12\x17\n\x0flog_append_time\x18\x05 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x06 \x01(\x03\x12\x11\n\tduplicate\x18\x07 \x01(\x08\x12\x46\n\rrecord_errors\x18\x08 \x03(\x0b\x32/.flotilla_client.v1.ProduceResponse.RecordError\x12\x18\n\x10throttle_time_ms\x18\t \x01(\x03\x1a\x46\n\x0bRecordError\x12\r\n\x05index\x18\x01 \x01(\x05\x12(\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x19.flotilla_client.v1.Error\"\x8b\x02\n\x0c\x46\x65tchRequest\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".flotilla_client.v1.FetchPartition\x12\x11\n\tmin_bytes\x18\x02 \x01(\x05\x12\x11\n\tmax_bytes\x18\x03 \x01(\x05\x12\x13\n\x0bmax_wait_ms\x18\x04 \x01(\x05\x12;\n\x0fisolation_level\x18\x05 \x01(\x0e\x32\".flotilla_client.v1.IsolationLevel\x12*\n\x06\x66ilter\x18\x06 \x01(\x0b\x32\x1a.flotilla_client.v1.Filter\x12\x0e\n\x06sparse\x18\x07 \x01(\x08\x12\x0f\n\x07rack_id\x18\x08 \x01(\t\"\xf3\x01\n\x0e\x46\x65tchPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x14\n\x0c\x66\x65tch_offset\x18\x03 \x01(\x03\x12!\n\x14\x63urrent_leader_epoch\x18\x04 \x01(\x03H\x00\x88\x01\x01\x12\x1f\n\x12last_fetched_epoch\x18\x05 \x01(\x03H\x01\x88\x01\x01\x12\x11\n\tmax_bytes\x18\x06 \x01(\x05\x12\x15\n\x08topic_id\x18\x07 \x01(\tH\x02\x88\x01\x01\x42\x17\n\x15_current_leader_epochB\x15\n\x13_last_fetched_epochB\x0b\n\t_topic_id\"\xa4\x01\n\x06\x46ilter\x12\x0c\n\x04keys\x18\x01 \x03(\x0c\x12\x43\n\rheader_equals\x18\x02 \x03(\x0b\x32,.flotilla_client.v1.Filter.HeaderEqualsEntry\x12\x12\n\nexpression\x18\x03 \x01(\t\x1a\x33\n\x11HeaderEqualsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"c\n\rFetchResponse\x12\x38\n\npartitions\x18\x01 \x03(\x0b\x32$.flotilla_client.v1.FetchedPartition\x12\x18\n\x10throttle_time_ms\x18\x02 \x01(\x03\"\xb2\x03\n\x10\x46\x65tchedPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12(\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x19.flotilla_client.v1.Error\x12\x16\n\x0ehigh_watermark\x18\x04 \x01(\x03\x12\x1a\n\x12last_stable_offset\x18\x05 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x06 \x01(\x03\x12\x30\n\x07\x62\x61tches\x18\x07 \x03(\x0b\x32\x1f.flotilla_client.v1.RecordBatch\x12\x13\n\x0bnext_offset\x18\x08 \x01(\x03\x12\x1d\n\x10\x64iverging_offset\x18\t \x01(\x03H\x00\x88\x01\x01\x12\x0e\n\x06sparse\x18\n \x01(\x08\x12\x19\n\x0cleader_epoch\x18\x0b \x01(\x03H\x01\x88\x01\x01\x12\x11\n\tcompacted\x18\x0c \x01(\x08\x12:\n\x16preferred_read_replica\x18\r \x01(\x0b\x32\x1a.flotilla_client.v1.LeaderB\x13\n\x11_diverging_offsetB\x0f\n\r_leader_epoch\"\xd1\x04\n\x0e\x43onsumeRequest\x12\x37\n\x04open\x18\x01 \x01(\x0b\x32\'.flotilla_client.v1.ConsumeRequest.OpenH\x00\x12,\n\x06\x63redit\x18\x02 \x01(\x0b\x32\x1a.flotilla_client.v1.CreditH\x00\x12\x37\n\x04seek\x18\x03 \x01(\x0b\x32\'.flotilla_client.v1.ConsumeRequest.SeekH\x00\x1a\x9e\x02\n\x04Open\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".flotilla_client.v1.FetchPartition\x12;\n\x0fisolation_level\x18\x02 \x01(\x0e\x32\".flotilla_client.v1.IsolationLevel\x12*\n\x06\x66ilter\x18\x03 \x01(\x0b\x32\x1a.flotilla_client.v1.Filter\x12*\n\x06\x63redit\x18\x04 \x01(\x0b\x32\x1a.flotilla_client.v1.Credit\x12\x10\n\x08group_id\x18\x05 \x01(\t\x12\x11\n\tmember_id\x18\x06 \x01(\t\x12\x14\n\x0cmember_epoch\x18\x07 \x01(\x03\x12\x0e\n\x06sparse\x18\x08 \x01(\x08\x1as\n\x04Seek\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".flotilla_client.v1.FetchPartition\x12\x33\n\x07removed\x18\x02 \x03(\x0b\x32\".flotilla_client.v1.TopicPartitionB\t\n\x07request\"(\n\x06\x43redit\x12\r\n\x05\x62ytes\x18\x01 \x01(\x03\x12\x0f\n\x07records\x18\x02 \x01(\x03\"\xf2\x01\n\x0f\x43onsumeResponse\x12\x35\n\x05\x62\x61tch\x18\x01 \x01(\x0b\x32$.flotilla_client.v1.FetchedPartitionH\x00\x12\x42\n\tkeepalive\x18\x02 \x01(\x0b\x32-.flotilla_client.v1.ConsumeResponse.KeepaliveH\x00\x12\x12\n\nseek_count\x18\x03 \x01(\x04\x1a\x44\n\tKeepalive\x12\x37\n\tpositions\x18\x01 \x03(\x0b\x32$.flotilla_client.v1.FetchedPartitionB\n\n\x08response\"\x85\x02\n\x12ListOffsetsRequest\x12=\n\x07queries\x18\x01 \x03(\x0b\x32,.flotilla_client.v1.ListOffsetsRequest.Query\x12;\n\x0fisolation_level\x18\x02 \x01(\x0e\x32\".flotilla_client.v1.IsolationLevel\x1as\n\x05Query\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x12\n\x08\x65\x61rliest\x18\x03 \x01(\x08H\x00\x12\x10\n\x06latest\x18\x04 \x01(\x08H\x00\x12\x16\n\x0ctimestamp_ms\x18\x05 \x01(\x03H\x00\x42\n\n\x08position\"\xe9\x01\n\x13ListOffsetsResponse\x12?\n\x07results\x18\x01 \x03(\x0b\x32..flotilla_client.v1.ListOffsetsResponse.Result\x1a\x90\x01\n\x06Result\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12(\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x19.flotilla_client.v1.Error\x12\x0e\n\x06offset\x18\x04 \x01(\x03\x12\x14\n\x0ctimestamp_ms\x18\x05 \x01(\x03\x12\x14\n\x0cleader_epoch\x18\x06 \x01(\x03\x32\xe3\x02\n\x03Log\x12V\n\x07Produce\x12\".flotilla_client.v1.ProduceRequest\x1a#.flotilla_client.v1.ProduceResponse(\x01\x30\x01\x12L\n\x05\x46\x65tch\x12 .flotilla_client.v1.FetchRequest\x1a!.flotilla_client.v1.FetchResponse\x12V\n\x07\x43onsume\x12\".flotilla_client.v1.ConsumeRequest\x1a#.flotilla_client.v1.ConsumeResponse(\x01\x30\x01\x12^\n\x0bListOffsets\x12&.flotilla_client.v1.ListOffsetsRequest\x1a\'.flotilla_client.v1.ListOffsetsResponseB)\n\x0b\x66lotilla.v1Z\x0c./flotillapb\xaa\x02\x0b\x46lotilla.V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -27,43 +27,43 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_FILTER_HEADEREQUALSENTRY']._options = None
   _globals['_FILTER_HEADEREQUALSENTRY']._serialized_options = b'8\001'
   _globals['_PRODUCEREQUEST']._serialized_start=132
-  _globals['_PRODUCEREQUEST']._serialized_end=473
-  _globals['_PRODUCERESPONSE']._serialized_start=476
-  _globals['_PRODUCERESPONSE']._serialized_end=839
-  _globals['_PRODUCERESPONSE_RECORDERROR']._serialized_start=769
-  _globals['_PRODUCERESPONSE_RECORDERROR']._serialized_end=839
-  _globals['_FETCHREQUEST']._serialized_start=842
-  _globals['_FETCHREQUEST']._serialized_end=1109
-  _globals['_FETCHPARTITION']._serialized_start=1112
-  _globals['_FETCHPARTITION']._serialized_end=1355
-  _globals['_FILTER']._serialized_start=1358
-  _globals['_FILTER']._serialized_end=1522
-  _globals['_FILTER_HEADEREQUALSENTRY']._serialized_start=1471
-  _globals['_FILTER_HEADEREQUALSENTRY']._serialized_end=1522
-  _globals['_FETCHRESPONSE']._serialized_start=1524
-  _globals['_FETCHRESPONSE']._serialized_end=1623
-  _globals['_FETCHEDPARTITION']._serialized_start=1626
-  _globals['_FETCHEDPARTITION']._serialized_end=2060
-  _globals['_CONSUMEREQUEST']._serialized_start=2063
-  _globals['_CONSUMEREQUEST']._serialized_end=2656
-  _globals['_CONSUMEREQUEST_OPEN']._serialized_start=2242
-  _globals['_CONSUMEREQUEST_OPEN']._serialized_end=2528
-  _globals['_CONSUMEREQUEST_SEEK']._serialized_start=2530
-  _globals['_CONSUMEREQUEST_SEEK']._serialized_end=2645
-  _globals['_CREDIT']._serialized_start=2658
-  _globals['_CREDIT']._serialized_end=2698
-  _globals['_CONSUMERESPONSE']._serialized_start=2701
-  _globals['_CONSUMERESPONSE']._serialized_end=2943
-  _globals['_CONSUMERESPONSE_KEEPALIVE']._serialized_start=2863
-  _globals['_CONSUMERESPONSE_KEEPALIVE']._serialized_end=2931
-  _globals['_LISTOFFSETSREQUEST']._serialized_start=2946
-  _globals['_LISTOFFSETSREQUEST']._serialized_end=3207
-  _globals['_LISTOFFSETSREQUEST_QUERY']._serialized_start=3092
-  _globals['_LISTOFFSETSREQUEST_QUERY']._serialized_end=3207
-  _globals['_LISTOFFSETSRESPONSE']._serialized_start=3210
-  _globals['_LISTOFFSETSRESPONSE']._serialized_end=3443
-  _globals['_LISTOFFSETSRESPONSE_RESULT']._serialized_start=3299
-  _globals['_LISTOFFSETSRESPONSE_RESULT']._serialized_end=3443
-  _globals['_LOG']._serialized_start=3446
-  _globals['_LOG']._serialized_end=3801
+  _globals['_PRODUCEREQUEST']._serialized_end=489
+  _globals['_PRODUCERESPONSE']._serialized_start=492
+  _globals['_PRODUCERESPONSE']._serialized_end=855
+  _globals['_PRODUCERESPONSE_RECORDERROR']._serialized_start=785
+  _globals['_PRODUCERESPONSE_RECORDERROR']._serialized_end=855
+  _globals['_FETCHREQUEST']._serialized_start=858
+  _globals['_FETCHREQUEST']._serialized_end=1125
+  _globals['_FETCHPARTITION']._serialized_start=1128
+  _globals['_FETCHPARTITION']._serialized_end=1371
+  _globals['_FILTER']._serialized_start=1374
+  _globals['_FILTER']._serialized_end=1538
+  _globals['_FILTER_HEADEREQUALSENTRY']._serialized_start=1487
+  _globals['_FILTER_HEADEREQUALSENTRY']._serialized_end=1538
+  _globals['_FETCHRESPONSE']._serialized_start=1540
+  _globals['_FETCHRESPONSE']._serialized_end=1639
+  _globals['_FETCHEDPARTITION']._serialized_start=1642
+  _globals['_FETCHEDPARTITION']._serialized_end=2076
+  _globals['_CONSUMEREQUEST']._serialized_start=2079
+  _globals['_CONSUMEREQUEST']._serialized_end=2672
+  _globals['_CONSUMEREQUEST_OPEN']._serialized_start=2258
+  _globals['_CONSUMEREQUEST_OPEN']._serialized_end=2544
+  _globals['_CONSUMEREQUEST_SEEK']._serialized_start=2546
+  _globals['_CONSUMEREQUEST_SEEK']._serialized_end=2661
+  _globals['_CREDIT']._serialized_start=2674
+  _globals['_CREDIT']._serialized_end=2714
+  _globals['_CONSUMERESPONSE']._serialized_start=2717
+  _globals['_CONSUMERESPONSE']._serialized_end=2959
+  _globals['_CONSUMERESPONSE_KEEPALIVE']._serialized_start=2879
+  _globals['_CONSUMERESPONSE_KEEPALIVE']._serialized_end=2947
+  _globals['_LISTOFFSETSREQUEST']._serialized_start=2962
+  _globals['_LISTOFFSETSREQUEST']._serialized_end=3223
+  _globals['_LISTOFFSETSREQUEST_QUERY']._serialized_start=3108
+  _globals['_LISTOFFSETSREQUEST_QUERY']._serialized_end=3223
+  _globals['_LISTOFFSETSRESPONSE']._serialized_start=3226
+  _globals['_LISTOFFSETSRESPONSE']._serialized_end=3459
+  _globals['_LISTOFFSETSRESPONSE_RESULT']._serialized_start=3315
+  _globals['_LISTOFFSETSRESPONSE_RESULT']._serialized_end=3459
+  _globals['_LOG']._serialized_start=3462
+  _globals['_LOG']._serialized_end=3817
 # @@protoc_insertion_point(module_scope)

@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ProduceRequest(_message.Message):
-    __slots__ = ("correlation_id", "topic", "partition", "batch", "timeout_ms", "transactional_id", "expected_offset", "traceparent", "tracestate", "topic_id", "jobs")
+    __slots__ = ("correlation_id", "topic", "partition", "batch", "timeout_ms", "transactional_id", "expected_offset", "traceparent", "tracestate", "topic_id", "jobs", "copies")
     CORRELATION_ID_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
@@ -20,6 +20,7 @@ class ProduceRequest(_message.Message):
     TRACESTATE_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     JOBS_FIELD_NUMBER: _ClassVar[int]
+    COPIES_FIELD_NUMBER: _ClassVar[int]
     correlation_id: int
     topic: str
     partition: int
@@ -31,7 +32,8 @@ class ProduceRequest(_message.Message):
     tracestate: str
     topic_id: str
     jobs: bool
-    def __init__(self, correlation_id: _Optional[int] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., batch: _Optional[_Union[_records_pb2.RecordBatch, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., transactional_id: _Optional[str] = ..., expected_offset: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., topic_id: _Optional[str] = ..., jobs: bool = ...) -> None: ...
+    copies: bool
+    def __init__(self, correlation_id: _Optional[int] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., batch: _Optional[_Union[_records_pb2.RecordBatch, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., transactional_id: _Optional[str] = ..., expected_offset: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., topic_id: _Optional[str] = ..., jobs: bool = ..., copies: bool = ...) -> None: ...
 
 class ProduceResponse(_message.Message):
     __slots__ = ("correlation_id", "error", "partition", "base_offset", "log_append_time", "log_start_offset", "duplicate", "record_errors", "throttle_time_ms")
