@@ -9,14 +9,14 @@ use flotilla_machine::{self as machine, Shard as State};
 use flotilla_types::access::{Acl, AclChanges, Effect};
 use flotilla_types::format::rfc3339;
 use flotilla_types::scram::Mechanism;
-use flotilla_types::{LogId, TimestampMs, TokenId};
+use flotilla_types::{FeatureLevel, LogId, TimestampMs, TokenId};
 use std::fmt;
 
 /// A change that withdraws access.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Restriction {
     /// The token was revoked or rotated.
-    Token { id: TokenId, principal: String, ends_at: TimestampMs },
+    Token { id: TokenId, principal: String, ends_at: TimestampMs, is_erased: bool },
     /// The password was deleted or changed.
     Password { principal: String, mechanism: Mechanism },
     /// These operations are no longer allowed.
@@ -32,7 +32,8 @@ pub(super) fn between(earlier: &Access, later: &Access, now: TimestampMs) -> Vec
         // The cluster forgets a token some time after its end.
         let end = later.tokens().get(&id).map_or(Some(now), Token::ends_at);
         if let Some(ends_at) = end.filter(|end| token.ends_at().is_none_or(|own| *end < own)) {
-            found.push(Restriction::Token { id, principal: token.principal.clone(), ends_at });
+            let is_erased = later.tokens().get(&id).is_some_and(Token::is_erased);
+            found.push(Restriction::Token { id, principal: token.principal.clone(), ends_at, is_erased });
         }
     }
     for (key, credential) in earlier.passwords() {
@@ -60,7 +61,8 @@ pub(super) fn apply(state: &mut State, restrictions: &[Restriction]) -> Result<(
     for restriction in restrictions {
         let last = state.applied().unwrap_or_default();
         let at = LogId { term: last.term, index: last.index.next() };
-        let applied = state.apply(at, &machine::Command::Controller(restriction.command()));
+        let level = state.controller().map_or(FeatureLevel::BASE, machine::controller::Controller::level);
+        let applied = state.apply(at, &machine::Command::Controller(restriction.command(level)));
         let why = match applied.map(|applied| applied.outcome) {
             Ok(machine::Outcome::Controller(Outcome::Refused(refusal))) => refusal.to_string(),
             Err(broken) => broken.to_string(),
@@ -72,8 +74,11 @@ pub(super) fn apply(state: &mut State, restrictions: &[Restriction]) -> Result<(
 }
 
 impl Restriction {
-    fn command(&self) -> Command {
+    fn command(&self, level: FeatureLevel) -> Command {
         match self.clone() {
+            Self::Token { id, ends_at, is_erased: true, .. } if level >= FeatureLevel::V0_5 => {
+                Command::EraseToken { id, now: ends_at }
+            }
             Self::Token { id, ends_at, .. } => Command::RevokeToken { id, now: ends_at },
             Self::Password { principal, mechanism } => {
                 Command::SetPassword { principal, mechanism, credential: None }
@@ -87,7 +92,7 @@ impl Restriction {
 impl fmt::Display for Restriction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Token { id, principal, ends_at } => {
+            Self::Token { id, principal, ends_at, .. } => {
                 write!(f, "end token {id} of {principal} at {}", rfc3339(*ends_at))
             }
             Self::Password { principal, mechanism } => {
