@@ -321,7 +321,8 @@ impl Writer {
     ) -> Result<(), Error> {
         match topic.resolved.retention {
             Some(retention)
-                if delay_ms >= retention.as_millis() as i64 && !self.has_queue_group(topic, Some(shard)) =>
+                if delay_ms >= retention.as_millis() as i64
+                    && !self.has_queue_group(topic, Some(shard), |_, _| true) =>
             {
                 Err(Error::NoQueue { topic: topic.name.clone(), retention })
             }
@@ -329,12 +330,25 @@ impl Writer {
         }
     }
 
-    /// A new partition may lack the groups of its topic, and this node's replica of the controller may lag.
-    pub fn has_queue_group(&self, topic: &TopicRoute, shard: Option<&flotilla_raft::Shard>) -> bool {
-        shard.is_some_and(|shard| {
-            shard.read(|state| state.partition().is_some_and(|of| !of.queues().is_empty()))
-        }) || self.read_controller(|state| state.queue_groups().of_topic(topic.id).next().is_some())
-            == Ok(true)
+    /// Whether a group `counts`. A new partition may lack the groups of its topic, and this node's replica of the controller may
+    /// lag.
+    pub fn has_queue_group(
+        &self,
+        topic: &TopicRoute,
+        shard: Option<&flotilla_raft::Shard>,
+        counts: impl Fn(&flotilla_types::GroupId, &flotilla_machine::queue::Settings) -> bool,
+    ) -> bool {
+        let is_in_partition = |state: &flotilla_machine::Shard| {
+            let mut queues = state.partition().into_iter().flat_map(|partition| partition.queues().iter());
+            queues.any(|(group, queue)| counts(group, queue.settings()))
+        };
+        shard.is_some_and(|shard| shard.read(is_in_partition))
+            || self.read_controller(|state| {
+                state
+                    .queue_groups()
+                    .of_topic(topic.id)
+                    .any(|(group, record)| counts(group, &record.definition.settings))
+            }) == Ok(true)
     }
 
     fn rules(&self, topic: &TopicRoute) -> Rules {

@@ -108,8 +108,8 @@ impl Broker {
 }
 
 impl Broker {
-    /// Creates the group of a topic's name as its first worker would, unless the topic has a queue group. Retention would
-    /// otherwise delete the jobs. A request that is denied or misrouted is left for the writer to refuse.
+    /// Creates the group of a topic's name as its first worker would, unless another group receives every record.
+    /// Retention would otherwise delete the jobs. A request that is denied or misrouted is left for the writer to refuse.
     #[crate::boxed]
     pub(super) async fn ensure_queue_of_jobs<'a>(
         &'a self,
@@ -124,7 +124,11 @@ impl Broker {
             return Ok(());
         };
         let shard = self.core.shard(placed.shard);
-        let has_group = || self.writer.has_queue_group(route, shard.as_deref());
+        let has_group = || {
+            self.writer.has_queue_group(route, shard.as_deref(), |id, settings| {
+                id.as_str() == name.as_str() || settings.filter.is_none()
+            })
+        };
         // Below level 18, such a group would prevent the creation of its queue.
         if has_group() || !may(topic(Permission::Write, name)) || !self.has_level(FeatureLevel::V0_5) {
             return Ok(());

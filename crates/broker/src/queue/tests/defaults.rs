@@ -130,6 +130,15 @@ async fn job_without_group() {
     configure(&node.broker, Policy::default()).await;
     node.produce(produce::Request { has_jobs: true, ..request(0, Vec::new()) }).await.unwrap();
     assert_eq!(node.broker.get_queue_group(&context(), &own()).await.unwrap(), None);
+
+    // A group with a filter may skip the job.
+    let node = start(1, TopicSettings::default()).await;
+    let changes = vec![Setting::Filter(Some("key == 'a'".to_owned()))];
+    let filtered = UpdateQueue { group: group(), topics: vec![topic()], changes, policy: Policy::default() };
+    node.broker.update_queue_group(&context(), filtered).await.unwrap();
+    node.produce(produce::Request { has_jobs: true, ..request(0, Vec::new()) }).await.unwrap();
+    ten_days_later(&node).await;
+    assert_eq!(remaining(&node, &own()).await, (vec![0], 0));
 }
 
 async fn delay_without_group() {
