@@ -205,7 +205,8 @@ def main() -> None:
             raise BenchmarkError(f"{path} has the results of another build")
         measure(results, options, 60 * given.minutes)
     page_path.with_suffix(".svg").write_text(chart.draw(page.charted(results)))
-    page_path.write_text(page.page(results, page_path.with_suffix(".svg").name))
+    libraries = page.libraries_section(PAGE.read_text()) if is_published else ""
+    page_path.write_text(page.page(results, page_path.with_suffix(".svg").name) + libraries)
     if is_published:
         README.write_text(page.with_headlines(README.read_text(), results))
     say(f"written: {page_path}")

@@ -32,6 +32,9 @@ class Options:
     producers: Sequence[int] | None = None
     partitions: int | None = None
     storage: str | None = None
+    # These select the rows of `libraries`.
+    rows: Sequence[str] | None = None
+    value_bytes: Sequence[int] | None = None
     # These apply to the workloads of the comparison, and to `features`.
     slices: int = 20
     seconds: float = 1

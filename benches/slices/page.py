@@ -119,6 +119,11 @@ def charted(results: Results) -> list[Row]:
     ]
 
 
+def libraries_section(published: str) -> str:
+    """The end of the page, whose figures come from `benches/speed libraries`."""
+    return "".join(published.partition("\n## Client libraries\n")[1:])
+
+
 def split_readme(readme: str) -> tuple[str, str]:
     """The text before and after the headlines."""
     before, begin, rest = readme.partition(BEGIN)

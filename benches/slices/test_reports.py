@@ -56,6 +56,13 @@ class Aliases(unittest.TestCase):
             self.assertRegex(ended.stderr, f"no scenario replaces benches/{program}.*git worktree add")
 
 
+class LibrariesSection(unittest.TestCase):
+    def test_a_new_page_keeps_the_section_of_the_libraries(self) -> None:
+        section = "\n## Client libraries\n\n| Row | 1.20 |\n"
+        self.assertEqual(page.libraries_section("# Benchmarks\n\n## Method\n" + section), section)
+        self.assertEqual(page.libraries_section("# Benchmarks\n"), "")
+
+
 class Statistics(unittest.TestCase):
     def test_an_interval_covers_the_true_ratio_in_95_of_100_runs_although_the_host_drifts(self) -> None:
         source = random.Random(1)
