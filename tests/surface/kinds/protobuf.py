@@ -1,22 +1,23 @@
-"""The services, messages and enums of the client API, from the descriptors that buf builds."""
+"""The services, messages and enums of the client API, from the descriptors that protoc builds."""
 
-import json
-import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from typing import Any
 
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+from google.protobuf.json_format import MessageToDict
+
 from ..model import Surface
-from .typescript import MODULES
 
 
 def extract(root: Path, surface: Surface) -> None:
-    # In `proto` itself, buf would also read the files of the client packages.
-    with tempfile.TemporaryDirectory() as directory:
-        shutil.copytree(root / "proto/flotilla", f"{directory}/flotilla")
-        command = [str(MODULES / ".bin/buf"), "build", "--exclude-imports", "--exclude-source-info", "-o", "-#format=json"]
-        image = json.loads(subprocess.run(command, cwd=directory, check=True, stdout=subprocess.PIPE).stdout)
+    sources = sorted(str(path.relative_to(root / "proto")) for path in (root / "proto/flotilla").rglob("*.proto"))
+    with tempfile.NamedTemporaryFile() as output:
+        command = [sys.executable, "-m", "grpc_tools.protoc", "-I.", f"--descriptor_set_out={output.name}", *sources]
+        subprocess.run(command, cwd=root / "proto", check=True)
+        image = MessageToDict(FileDescriptorSet.FromString(output.read()))
     for file in image["file"]:
         package = file["package"]
         surface.add(file["name"], f"package = {package}")
