@@ -1,5 +1,5 @@
-# Runs the check for every push and pull request, and the long tests every week. Publishes a release for a tag v*.
-# See docs/CONTRIBUTING.md.
+# Runs the check for every push and pull request, and the long tests and the builds of the client packages every week.
+# Publishes a release for a tag v*. See docs/CONTRIBUTING.md.
 name: CI
 
 on:
@@ -107,8 +107,68 @@ jobs:
             ~/.local/state/flotilla/soak
             tests/fuzz/corpus
 
+  clients:
+    if: startsWith(github.ref, 'refs/tags/v') || github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        # Every runner has the architecture of its binaries, so it can load them. An image determines the oldest C library.
+        include:
+          - { platform: linux-x64, runner: ubuntu-24.04, image: manylinux_2_28_x86_64 }
+          - { platform: linux-arm64, runner: ubuntu-24.04-arm, image: manylinux_2_28_aarch64 }
+          - { platform: linux-x64-musl, runner: ubuntu-24.04, image: musllinux_1_2_x86_64 }
+          - { platform: linux-arm64-musl, runner: ubuntu-24.04-arm, image: musllinux_1_2_aarch64 }
+          - { platform: macos-x64, runner: macos-15-intel }
+          - { platform: macos-arm64, runner: macos-15 }
+          - { platform: windows-x64, runner: windows-2025 }
+    name: clients (${{ matrix.platform }})
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    defaults:
+      run:
+        shell: bash
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      # JavaScript actions do not run in every image, so only this step uses the container.
+      - name: Build in a container
+        if: matrix.image
+        env:
+          IMAGE: quay.io/pypa/${{ matrix.image }}
+        run: |
+          docker run --rm --volume "$PWD:/flotilla" --workdir /flotilla --env RUSTUP_TOOLCHAIN "$IMAGE" bash -euo pipefail -c '
+            if command -v apk; then apk add nodejs npm; else dnf module install -y nodejs:22/common; fi
+            curl --proto =https --tlsv1.2 -sSf https://sh.rustup.rs |
+              sh -s -- -y --profile minimal --default-toolchain "$RUSTUP_TOOLCHAIN"
+            git config --global safe.directory /flotilla
+            PYTHON=python3.11 scripts/package-clients target/clients'
+      - if: ${{ !matrix.image }}
+        uses: actions/setup-node@v6
+        with:
+          node-version: 20
+          package-manager-cache: false
+      - if: ${{ !matrix.image }}
+        uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - name: Build on the runner
+        if: ${{ !matrix.image }}
+        run: |
+          rustup toolchain install --profile minimal --no-self-update "$RUSTUP_TOOLCHAIN"
+          PYTHON=python scripts/package-clients target/clients
+      - uses: actions/upload-artifact@v6
+        with:
+          name: clients-${{ matrix.platform }}
+          path: target/clients
+          if-no-files-found: error
+
   package:
     if: startsWith(github.ref, 'refs/tags/v')
+    needs: clients
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # The image determines the oldest glibc that the programs support. A release uses no cache.
@@ -120,7 +180,11 @@ jobs:
       - *setup-node
       - name: Prepare the container
         run: chown -R "$(id -u)" .
-      - run: scripts/release "$GITHUB_REF_NAME"
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: clients-*
+          path: target/clients
+      - run: FLOTILLA_CLIENTS=target/clients scripts/release "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v6
         with:
           name: dist

@@ -67,17 +67,15 @@ async fn endings_of_rust_and_the_cli() {
 }
 
 fn python_driver(program: &str) -> Driver {
-    let python = Driver::new("env").arg("PYTHONPATH=proto/clients/python/src").arg(provided::python());
-    python.arg(format!("tests/interop/{program}.py"))
+    let package = format!("PYTHONPATH={}", provided::python_package().display());
+    Driver::new("env").arg(package).arg(provided::python()).arg(format!("tests/interop/{program}.py"))
 }
 
 fn typescript_driver(program: &str) -> Driver {
     let path = format!("proto/clients/typescript/dist/tests/{program}.js");
-    if !flotilla_tests::root().join(&path).is_file() {
-        provided::missing(
-            "the TypeScript driver",
-            "run `npm ci && npm run build` in proto/clients/typescript",
-        );
+    let root = flotilla_tests::root();
+    if !root.join(&path).is_file() || !root.join("proto/clients/typescript/addons").is_dir() {
+        provided::missing("the TypeScript driver or its addon", "run this test with scripts/test");
     }
     Driver::new("node").arg(path)
 }

@@ -185,7 +185,7 @@ async fn follow_the_page(tool: Option<&str>, replacements: &[(&str, &str)]) {
     for (from, to) in replacements {
         page = page.replace(from, to);
     }
-    let package = flotilla_tests::root().join("proto/clients/python/src");
+    let package = provided::python_package();
     let python = format!("\nPYTHONPATH='{}' '{}' -B ", package.display(), provided::python().display());
     page = page.replace("\npython ", &python);
     // The web port of a `--dev` node is on 127.0.0.1, whatever its other addresses are.

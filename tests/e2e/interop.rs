@@ -15,10 +15,7 @@ use std::process::{Command, Stdio};
 fn run(python: &Path, program: &str, arguments: &[&str]) -> Value {
     let path = flotilla_tests::root().join("tests/interop").join(program);
     let mut command = Command::new(python);
-    command
-        .arg(path)
-        .args(arguments)
-        .env("PYTHONPATH", flotilla_tests::root().join("proto/clients/python/src"));
+    command.arg(path).args(arguments).env("PYTHONPATH", provided::python_package());
     told(&mut command, program)
 }
 

@@ -48,6 +48,15 @@ pub fn python() -> PathBuf {
     file("Python with the packages of tests/interop", "FLOTILLA_TEST_PYTHON", "python/bin/python")
 }
 
+/// The `PYTHONPATH` of the Python package in this checkout, into which the scripts copy its native module.
+pub fn python_package() -> PathBuf {
+    let sources = crate::root().join("proto/clients/python/src");
+    if !sources.join("flotilla_client/_native.abi3.so").is_file() {
+        missing("the native module of the Python package", "run this test with scripts/test");
+    }
+    sources
+}
+
 /// The client of `tests/interop/go`.
 pub fn go_client() -> PathBuf {
     file("the client of tests/interop/go", "FLOTILLA_TEST_GO_CLIENT", "go-client/client")
@@ -99,13 +108,13 @@ pub fn previous_release() -> Binaries {
 }
 
 /// The tree in which `scripts/soak` has prepared the client packages of the release of these programs. TypeScript's is
-/// linked as `flotilla-client`.
+/// linked as `flotilla-client`, and the environment `python` has the dependencies of Python's.
 pub fn released_packages(programs: &Binaries) -> PathBuf {
     let output = binaries::command(&programs.cli).arg("--version").output().expect("the CLI starts");
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text.split_whitespace().nth(1).expect("the version follows the name");
     let directory = cache().join("released-packages").join(version);
-    if !directory.join("commit").is_file() {
+    if !directory.join("python/requirements.txt").is_file() {
         missing(&format!("the client packages of release {version}"), "run scripts/soak once upgrade");
     }
     directory

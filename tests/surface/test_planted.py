@@ -14,6 +14,7 @@ from .kinds.typescript import MODULES, PACKAGE
 from .model import ROOT
 
 COPIED = ["crates", "deploy/config", "docs", "proto", "scripts", "tests/surface"]
+NOT_COPIED = ["node_modules", "dist", "addons", "*.so", "testdata", ".*"]
 PYTHON = "proto/clients/python/src/flotilla_client"
 TYPESCRIPT = f"{PACKAGE}/src"
 RECORDS = "proto/flotilla/v1/records.proto"
@@ -94,7 +95,7 @@ def check_with(changes: list[Change]) -> subprocess.CompletedProcess[str]:
     with tempfile.TemporaryDirectory() as directory:
         root = Path(directory)
         for name in COPIED:
-            shutil.copytree(ROOT / name, root / name, ignore=shutil.ignore_patterns("node_modules", "dist", "testdata", ".*"))
+            shutil.copytree(ROOT / name, root / name, ignore=shutil.ignore_patterns(*NOT_COPIED))
         (root / PACKAGE / "node_modules").symlink_to(MODULES)
         for change in changes:
             files = [file for file in sorted(root.glob(change.files)) if re.search(change.pattern, file.read_text("utf-8"))]

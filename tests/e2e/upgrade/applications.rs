@@ -58,8 +58,9 @@ impl Client {
 
 /// Python with the package of the old release.
 pub fn python(old: &Binaries) -> Command {
-    let mut command = binaries::command(&provided::python());
-    command.env("PYTHONPATH", provided::released_packages(old).join("proto/clients/python/src")).arg("-B");
+    let release = provided::released_packages(old);
+    let mut command = binaries::command(&release.join("python/bin/python"));
+    command.env("PYTHONPATH", release.join("proto/clients/python/src")).arg("-B");
     command
 }
 
