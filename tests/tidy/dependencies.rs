@@ -60,7 +60,9 @@ pub fn check_unused(repository: &Repository) -> Vec<String> {
     for (path, text) in repository.files().filter(|(path, _)| path.ends_with("/Cargo.toml")) {
         let manifest: toml::Table = text.parse().expect("a manifest is TOML");
         let sources = package_sources(repository, path);
-        let build_script = repository.text(&path.replace("Cargo.toml", "build.rs")).unwrap_or_default();
+        let named = manifest.get("package").and_then(|package| package.get("build")?.as_str());
+        let build_script =
+            repository.text(&path.replace("Cargo.toml", named.unwrap_or("build.rs"))).unwrap_or_default();
         for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
             for name in declared(&manifest, section) {
                 in_packages.insert(name.to_owned());
@@ -212,6 +214,8 @@ mod tests {
                 ("crates/a/tests/main.rs", "#[path = \"../../b/mock/mod.rs\"]\nmod mock;"),
                 ("crates/b/mock/server.rs", "use d::D;"),
                 ("crates/a/build.rs", "e::compile();"),
+                ("f/Cargo.toml", "[package]\nbuild = 'native/build.rs'\n[build-dependencies]\ne = '1'"),
+                ("f/native/build.rs", "e::compile();"),
                 ("crates/store/Cargo.toml", "[build-dependencies]\neither = '1'"),
             ],
         );

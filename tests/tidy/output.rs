@@ -5,7 +5,7 @@ use crate::tokens::{is_test_file, tokens};
 
 const OWNER: &str = "crates/server/src/output.rs";
 /// The owner, and the crates that do not run in a node.
-const EXEMPT: [&str; 4] = [OWNER, "crates/cli/", "crates/client/", "crates/macros/"];
+const EXEMPT: [&str; 5] = [OWNER, "crates/bindings/", "crates/cli/", "crates/client/", "crates/macros/"];
 
 /// Reports each other file of a node that uses them outside its tests.
 pub fn check(repository: &Repository) -> Vec<String> {

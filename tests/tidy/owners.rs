@@ -35,12 +35,16 @@ const OWNERS: &[(&str, &[&str])] = &[
             "kafka",
             "server",
             "client",
+            "bindings",
             "cli",
         ],
     ),
     (
         "tracing",
-        &["archive", "otlp", "tls", "store", "raft", "broker", "console", "kafka", "server", "client", "cli"],
+        &[
+            "archive", "otlp", "tls", "store", "raft", "broker", "console", "kafka", "server", "client",
+            "bindings", "cli",
+        ],
     ),
 ];
 

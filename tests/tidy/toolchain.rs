@@ -158,6 +158,22 @@ fn the_features_package_selects_the_features_of_the_workspace() {
     assert!(differing.is_empty(), "add the dependency with more features to tests/features: {differing:#?}");
 }
 
+/// `build_libraries` and the Python package's build backend rely on this, in both profiles.
+#[test]
+fn the_native_libraries_reuse_the_dependencies_of_the_programs() {
+    for edges in ["normal,build,dev", "normal,build"] {
+        let programs = resolved_features(&["--edges", edges]);
+        for library in ["flotilla-python", "flotilla-node"] {
+            let selected = resolved_features(&["--edges", edges, "-p", "flotilla-features", "-p", library]);
+            let rebuilt: Vec<&String> = programs
+                .difference(&selected)
+                .filter(|package| !package.starts_with("flotilla-demo "))
+                .collect();
+            assert!(rebuilt.is_empty(), "{library} changes the features of {rebuilt:#?} ({edges})");
+        }
+    }
+}
+
 #[test]
 fn the_optimized_programs_have_no_test_features() {
     let shipped = resolved_features(&["--edges", "no-dev"]);
