@@ -25,11 +25,12 @@ import grpc
 import pytest
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka import admin as kafka
-from google.protobuf import descriptor_pool, json_format, message_factory
+from google.protobuf import json_format, message_factory
 from programs import until
 
 from nodes import Nodes
 from pullers import TIMEOUT_SECONDS, WEB
+from stubs import compile_proto
 from waiting import waiting_for
 
 # The steps that precede a change: commands of the CLI, and the other verbs of `Site.prepare`.
@@ -494,8 +495,8 @@ class Site:
 
     def call(self, path: str, **fields: Any) -> Any:
         """Makes a gRPC call, with messages in their JSON form."""
-        pool: Any = descriptor_pool.Default()
-        method = pool.FindMethodByName(f"flotilla_client.v1.{path.replace('/', '.')}")
+        service, name = path.split("/")
+        method = compile_proto(service.lower()).DESCRIPTOR.services_by_name[service].methods_by_name[name]
         request = json_format.ParseDict(fields, message_factory.GetMessageClass(method.input_type)())
         call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self._channel.unary_unary(f"/flotilla.v1.{path}")
         try:

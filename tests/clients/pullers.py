@@ -9,14 +9,16 @@ from contextlib import closing
 from typing import Any, NamedTuple
 
 import grpc
-from flotilla_client._proto import errors_pb2, queue_pb2
 
 from nodes import Nodes
+from stubs import compile_proto
 
 PULL_RECORDS = 10
 TIMEOUT_SECONDS = 60
 BACKOFF_SECONDS = 0.05
 WEB = 400
+
+errors_pb2, queue_pb2 = map(compile_proto, ("errors", "queue"))
 
 
 class Pulled(NamedTuple):
