@@ -12,9 +12,17 @@ import pytest
 
 import flotilla_client as fc
 from flotilla_client import aio
-from flotilla_client._modes import complete
 
 Body = Callable[..., Coroutine[Any, Any, Any]]
+
+
+def complete(coroutine: Coroutine[Any, Any, Any]) -> Any:
+    """Runs a coroutine that uses only the blocking API, without an event loop."""
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        return stop.value
+    raise AssertionError("a blocking call was suspended")
 
 
 async def done(result: Any) -> Any:

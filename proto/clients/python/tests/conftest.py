@@ -1,14 +1,18 @@
-"""Fixtures that isolate a test from the environment and give it a fake node."""
+"""Fixtures that isolate a test from the environment, and give it a topic on the session's node."""
 
 import os
 from collections.abc import Iterator
+from pathlib import Path
+from uuid import uuid4
 
 import pytest
-from fake import FakeNode, LeaseClock
+from proxy import Proxy
+from scratch import Scratch
 
 import flotilla_client as fc
-from flotilla_client._net import routes
-from flotilla_client._queue import credit, dispatcher, scheduler
+from flotilla_client.testing import DevServer
+
+PROGRAMS = os.environ.get("FLOTILLA_BIN")
 
 
 @pytest.fixture(autouse=True)
@@ -18,40 +22,50 @@ def environment(monkeypatch: pytest.MonkeyPatch) -> None:
             monkeypatch.delenv(name)
 
 
-@pytest.fixture
-def clock(monkeypatch: pytest.MonkeyPatch) -> LeaseClock:
-    monkeypatch.setattr(dispatcher, "_clock", clock := LeaseClock())
-    return clock
+@pytest.fixture(scope="session")
+def programs() -> Path:
+    if not PROGRAMS:
+        pytest.skip("requires the programs in $FLOTILLA_BIN/plain")
+    return Path(PROGRAMS, "plain")
+
+
+@pytest.fixture(scope="session")
+def server(programs: Path) -> Iterator[DevServer]:
+    # A rebalance takes a few heartbeats.
+    with DevServer(programs / "flotilla-server", settings={"broker.groups.heartbeat_interval": "100ms"}) as server:
+        yield server
 
 
 @pytest.fixture
-def node(monkeypatch: pytest.MonkeyPatch, clock: LeaseClock) -> Iterator[FakeNode]:
-    monkeypatch.setattr(routes, "REFRESH_INTERVAL", 0.01)
-    monkeypatch.setattr(routes, "UNKNOWN_TOPIC_WAIT", 0.05)
-    monkeypatch.setattr("flotilla_client._consume.member._RESPONSE_TIMEOUT", 60)
-    with FakeNode() as node:
-        monkeypatch.setenv("FLOTILLA_ENDPOINTS", node.endpoint)
-        yield node
-
-
-@pytest.fixture(params=["current node", "older node"])
-def each_node(node: FakeNode, request: pytest.FixtureRequest) -> None:
-    node.is_older = request.param == "older node"
+def endpoint(server: DevServer, monkeypatch: pytest.MonkeyPatch) -> str:
+    """Makes the node the default of `connect`, also in child processes."""
+    monkeypatch.setenv("FLOTILLA_ENDPOINTS", server.endpoint)
+    return server.endpoint
 
 
 @pytest.fixture
-def prefetching(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Workers start as if they had measured a fast handler, so they keep waiting jobs until the clock advances."""
-
-    def measured(concurrency: int, prefetch: int) -> credit.Capacity:
-        capacity = credit.Capacity(concurrency, prefetch)
-        capacity.record_duration(0.001)
-        return capacity
-
-    monkeypatch.setattr(scheduler, "Capacity", measured)
+def proxy(endpoint: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy]:
+    """Makes a proxy of the node the default of `connect`. List it before `client`."""
+    with Proxy(endpoint) as proxy:
+        monkeypatch.setenv("FLOTILLA_ENDPOINTS", proxy.endpoint)
+        monkeypatch.setenv("FLOTILLA_FORWARD", "true")
+        yield proxy
 
 
 @pytest.fixture
-def client(node: FakeNode) -> Iterator[fc.Client]:
+def client(endpoint: str) -> Iterator[fc.Client]:
     with fc.connect() as client:
         yield client
+
+
+@pytest.fixture
+def topic(endpoint: str) -> Iterator[Scratch]:
+    with fc.connect(endpoint, forward=False) as observer:
+        yield Scratch(observer, observer.create_topic(f"t{uuid4().hex[:12]}", partitions=1).name)
+
+
+@pytest.fixture
+def queue(topic: Scratch) -> Scratch:
+    """The topic, with a queue group of the same name. No lease or backoff ends during a test."""
+    topic.client.configure_queue_group(topic.name, lease=3600, backoff=3600, backoff_max=3600)
+    return topic

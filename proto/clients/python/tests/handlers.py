@@ -6,7 +6,7 @@ import os
 import sys
 import time
 
-import grpc
+from packaging.version import Version
 
 import flotilla_client as fc
 
@@ -42,7 +42,7 @@ def act(job: fc.Job) -> None:
         case b"reject":
             raise fc.Reject(str(os.getpid()))
         case b"send":
-            fc.connect().producer().send("t", "result")
+            fc.connect().producer().send(job.topic, "result")
 
 
 async def act_async(job: fc.Job) -> None:
@@ -68,7 +68,7 @@ def fail(job: fc.Job) -> None:
         case b"recursion":
             fail(job)
         case b"dependency":
-            grpc.ssl_server_credentials([])
+            Version("")
         case b"long":
             raise fc.Retry("é" * 5000)
     read_user(job)

@@ -24,6 +24,12 @@ def until(what: str, find: Callable[[], _T | None]) -> _T:
     return found
 
 
+def wait_for(condition: Callable[[], object]) -> None:
+    """The test's timeout bounds the wait."""
+    while not condition():
+        time.sleep(0.01)
+
+
 def python_example(name: str, *arguments: object) -> list[str]:
     return [sys.executable, "-B", str(EXAMPLES / name), *map(str, arguments)]
 

@@ -2,12 +2,20 @@
 
 import asyncio
 import inspect
+from collections.abc import Awaitable
 
 import pytest
-from fake import FakeNode, LeaseClock, batch, wait_for
+from programs import wait_for
+from proxy import Proxy
+from scratch import Scratch
 
 import flotilla_client as fc
 from flotilla_client import aio
+
+
+async def cancel(call: Awaitable[object]) -> None:
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(call, 0.05)
 
 
 def test_both_apis_have_the_same_methods_and_parameters() -> None:
@@ -22,115 +30,97 @@ def test_both_apis_have_the_same_methods_and_parameters() -> None:
         assert surface(getattr(aio, name)) == surface(getattr(fc, name))
 
 
-def test_a_full_buffer_blocks_and_a_cancelled_send_buffers_nothing(node: FakeNode) -> None:
+def test_a_full_buffer_blocks_and_a_cancelled_send_buffers_nothing(proxy: Proxy, topic: Scratch) -> None:
     async def main() -> None:
-        held = node.hold("Produce")
         async with aio.connect() as client, client.producer(buffer_bytes=1024) as producer:
-            delivery = await producer.send("t", bytes(1024))
-            for waiting in (producer.send("t", "cancelled"), delivery.result(), producer.flush()):
-                with pytest.raises(TimeoutError):
-                    await asyncio.wait_for(waiting, 0.02)
-            held.set()
-            assert (await delivery).offset == 0
+            await (await producer.send(topic.name, "first"))
+            with proxy.paused():
+                delivery = await producer.send(topic.name, bytes(1024))
+                for call in (producer.send(topic.name, "cancelled"), delivery.result(), producer.flush(), client.list_topics()):
+                    await cancel(call)
+            assert (await delivery).offset == 1
 
     asyncio.run(main())
-    assert node.values() == [bytes(1024)]
+    assert topic.values() == [b"first", bytes(1024)]
 
 
-def test_a_cancelled_close_fails_the_remaining_records(node: FakeNode) -> None:
+def test_a_cancelled_close_fails_the_remaining_records(proxy: Proxy, topic: Scratch) -> None:
     async def main() -> None:
-        node.hold("Produce")
         async with aio.connect() as client:
             producer = client.producer()
-            deliveries = [await producer.send_batch("t", ["v"], partition=0) for _ in range(2)]
-            wait_for(lambda: node.requests["Produce"])
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(producer.close(), 0.02)
-            for delivery, was_sent in zip(deliveries, (True, False), strict=True):
+            await (await producer.send(topic.name, "first"))
+            with proxy.paused():
+                delivery = await producer.send(topic.name, "in flight")
+                await cancel(producer.close())
                 with pytest.raises(fc.ClosedError) as raised:
                     await delivery
-                assert raised.value.outcome_unknown is was_sent
+            assert raised.value.outcome_unknown
 
     asyncio.run(main())
 
 
-def test_a_cancelled_poll_consumes_nothing(node: FakeNode) -> None:
+def test_a_cancelled_wait_consumes_nothing(queue: Scratch) -> None:
     async def main() -> None:
-        node.assign(0)
-        async with aio.connect() as client, client.consumer("t", group="g") as consumer:
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(consumer.poll(), 0.02)
-            node.log[0] = [batch(0, 2)]
-            assert len(await asyncio.create_task(consumer.poll())) == 2
-            await consumer.commit()
+        async with aio.connect() as client:
+            reader, consumer = await client.reader(queue.name), await client.consumer(queue.name, group=queue.group)
+            receiver = await client.receiver(queue.name)
+            for call in (reader.poll, consumer.poll, receiver.receive, reader.__anext__, consumer.__anext__):
+                await cancel(call())
+            for poll in (reader.poll, consumer.poll, receiver.receive):
+                task = asyncio.create_task(poll())
+                await asyncio.sleep(0)
+                if poll == reader.poll:
+                    queue.send("a")  # Blocks the event loop, so the record can arrive before the cancellation.
+                task.cancel()
+                [result] = await asyncio.gather(task, return_exceptions=True)
+                records = await poll() if isinstance(result, asyncio.CancelledError) else result
+                assert isinstance(records, list) and [record.value for record in records] == [b"a"]
 
     asyncio.run(main())
-    assert node.commits() == [2]
 
 
-@pytest.mark.parametrize(("shutdown_timeout", "duration", "outcome"), [(600, 0.05, "ACK"), (0, 600, "RELEASE")])
-def test_cancellation_shuts_a_worker_down(
-    node: FakeNode, clock: LeaseClock, shutdown_timeout: int, duration: float, outcome: str
-) -> None:
+@pytest.mark.parametrize(("shutdown_timeout", "duration", "state"), [(600, 0.05, "finished"), (0, 600, "waiting")])
+def test_cancellation_shuts_a_worker_down(queue: Scratch, shutdown_timeout: int, duration: float, state: str) -> None:
     async def main() -> None:
         async def handler(job: fc.Job) -> None:
-            clock.is_late = True
-            wait_for(lambda: "EXTEND" in node.outcomes(b"a"))  # Blocks the event loop.
             task.cancel()
             await asyncio.sleep(duration)
 
-        node.enqueue(b"a")
         async with aio.connect() as client:
-            task = asyncio.create_task(client.work("t", group="g", handler=handler, shutdown_timeout=shutdown_timeout))
+            task = asyncio.create_task(client.work(queue.name, handler=handler, shutdown_timeout=shutdown_timeout))
             with pytest.raises(asyncio.CancelledError):
                 await task
 
+    queue.send("a")
     asyncio.run(main())
-    assert node.outcomes(b"a")[-1] == outcome
+    assert queue.states() == [state]
 
 
-@pytest.mark.parametrize("concurrency", [1, 2, 3, 100])
-@pytest.mark.usefixtures("each_node", "prefetching")
-def test_a_blocked_event_loop_requests_no_jobs_until_it_continues(node: FakeNode, clock: LeaseClock, concurrency: int) -> None:
-    def await_extensions() -> None:
-        count = len(node.outcomes(b"blocking"))
-        wait_for(lambda: len(node.outcomes(b"blocking")) > count + 2)
-
+def test_a_blocked_event_loop_still_sends_records_and_extends_leases(topic: Scratch) -> None:
     async def main() -> None:
         async def handler(job: fc.Job) -> None:
-            if job.value == b"later":
-                worker.stop()
-                return
-            clock.is_late = True
-            await_extensions()
-            node.enqueue(b"later")
-            node.pushed.put(None)  # A new stream would get new credit.
-            await_extensions()
-            clock.is_late = False
-            if not node.jobs:
-                worker.stop()
-            while concurrency > 1 and not node.outcomes(b"later"):  # A free handler must resume by itself.
-                await asyncio.sleep(0.005)
+            delivery, first = await client.producer().send(topic.name, "result"), topic.job().lease_expires
+            wait_for(lambda: delivery.done() and topic.job().lease_expires != first)
+            assert (topic.job().state, job.lease_lost) == ("running", False)
+            worker.stop()
 
-        node.enqueue(b"blocking", b"waiting")
         async with aio.connect() as client:
-            worker = client.worker("t", group="g", handler=handler, concurrency=concurrency)
+            worker = client.worker(topic.name, handler=handler)
             await worker.run()
 
+    topic.client.configure_queue_group(topic.name, lease=3)
+    topic.send("a")
     asyncio.run(main())
-    assert (node.outcomes(b"waiting"), node.outcomes(b"later")) == (["UNPROCESSED"], ["ACK"])
+    assert topic.states() == ["finished", "waiting"]
 
 
-def test_a_topic_that_waits_leaves_room_for_another(node: FakeNode) -> None:
-    async def main() -> None:
-        node.topics.append("other")
-        held = node.hold("Produce")
-        async with aio.connect() as client, client.producer(buffer_bytes=8192) as producer:
-            await producer.send("t", bytes(7200))
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(producer.send("t", "waits"), 0.02)
-            delivery = await producer.send("other", "fits")
-            held.set()
-            assert (await delivery).topic == "other"
+def test_event_loops_in_several_threads_have_their_own_clients(topic: Scratch) -> None:
+    async def send() -> list[int]:
+        async with aio.connect() as client, client.producer() as producer:
+            deliveries = await asyncio.gather(*(producer.send(topic.name, "v") for _ in range(50)))
+            return [receipt.offset for receipt in await asyncio.gather(*deliveries)]
 
-    asyncio.run(main())
+    async def main() -> list[list[int]]:
+        return await asyncio.gather(*(asyncio.to_thread(asyncio.run, send()) for _ in range(3)))
+
+    assert sorted(offset for offsets in asyncio.run(main()) for offset in offsets) == list(range(150))

@@ -5,59 +5,44 @@ import sys
 import time
 
 import pytest
-from fake import LOST, FakeNode
+from scratch import Scratch
 
-import flotilla_client as fc
-from flotilla_client import _clock
-
+BEFORE_IMPORT = "patch.start(); import flotilla_client as fc; client = fc.connect()"
+AFTER_CONNECT = "import flotilla_client as fc; client = fc.connect(); patch.start()"
+FREEZEGUN = "import freezegun; patch = freezegun.freeze_time"
+TIME_MACHINE = "import time_machine; patch = time_machine.travel"
 PATCHES = {
-    "freezegun, past": "import freezegun; patch = freezegun.freeze_time('2001-01-01')",
-    "freezegun, future": "import freezegun; patch = freezegun.freeze_time('2201-01-01', auto_tick_seconds=3600)",
-    "time-machine, past": "import time_machine; patch = time_machine.travel(1e9, tick=False)",
-    "time-machine, future": "import time_machine; patch = time_machine.travel(7e9)",
-    "mock": "from unittest import mock; patch = mock.patch.multiple('time', time=lambda: 1e9, monotonic=lambda: 0)",
-}
-STARTS = {
-    "before the import": "patch.start(); import flotilla_client as fc; client = fc.connect()",
-    "after connect": "import flotilla_client as fc; client = fc.connect(); patch.start()",
+    "freezegun, past": f"{FREEZEGUN}('2001-01-01'); {BEFORE_IMPORT}",
+    "freezegun, future": f"{FREEZEGUN}('2201-01-01', auto_tick_seconds=3600); {AFTER_CONNECT}",
+    "time-machine, past": f"{TIME_MACHINE}(1e9, tick=False); {AFTER_CONNECT}",
+    "time-machine, future": f"{TIME_MACHINE}(7e9); {BEFORE_IMPORT}",
+    "mock": "from unittest import mock; patch = mock.patch.multiple('time', time=lambda: 1e9, monotonic=lambda: 0); "
+    + BEFORE_IMPORT,
 }
 PROGRAM = """
-import asyncio
+import asyncio, sys, threading
+topic = sys.argv[1]
 
 async def main():
     async with fc.aio.connect() as client:
-        assert not await client.reader("t").poll(timeout=0.01)
+        assert not await client.reader(topic).poll(timeout=0.01)
+
+def handler(job):
+    print(job.lease_lost)
+    threading.Event().wait()
 
 asyncio.run(main())
-assert not client.reader("t").poll(timeout=0.01)
-client.producer().send("t", "retried").result()
-worker = client.worker("t", group="g", handler=lambda job: worker.stop())
+assert not client.reader(topic).poll(timeout=0.01)
+client.producer().send(topic, "v", expire_after=3600).result()
+worker = client.worker(topic, handler=handler, handler_timeout=0.2, on_settled=lambda *_: worker.stop())
 worker.run()
-client._core.transport.settings.timeout = 0.05
-try:
-    client.describe_topic("t")
-except fc.FlotillaError as error:
-    print(error.reason)
 patch.stop()
-client.producer().send("t", "after").result()
 """
 
 
-@pytest.mark.parametrize("start", STARTS)
 @pytest.mark.parametrize("patch", PATCHES)
-def test_calls_retries_and_timeouts_work_with_patched_clocks(node: FakeNode, patch: str, start: str) -> None:
-    node.script["Produce"].append(LOST)
-    node.enqueue(b"job")
-    node.describe_topics()
-    for _ in range(10):
-        node.hold("GetTopic")
+def test_timeouts_leases_and_timestamps_ignore_patched_clocks(queue: Scratch, patch: str) -> None:
     started = int(time.time())
-    output = subprocess.check_output([sys.executable, "-c", "\n".join([PATCHES[patch], STARTS[start], PROGRAM])], text=True)
-    assert (output, node.values(), node.outcomes(b"job")) == ("REQUEST_TIMED_OUT\n", [b"retried", b"after"], ["ACK"])
-    assert started <= node.log[0][0].base_timestamp / 1000 <= time.time()
-
-
-def test_connect_reports_a_clock_that_is_frozen_outside_python(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
-    with monkeypatch.context() as patch, pytest.raises(fc.UnsupportedError, match="monotonic clock is frozen"):
-        patch.setattr(_clock, "monotonic", lambda: 0.0)
-        fc.connect()
+    output = subprocess.check_output([sys.executable, "-c", PATCHES[patch] + PROGRAM, queue.name], text=True)
+    assert (output, queue.states()) == ("False\n", ["retrying"])
+    assert started <= next(queue.client.reader(queue.name)).timestamp_ms / 1000 <= time.time()

@@ -19,7 +19,8 @@ from typing import Any
 import pytest
 from apis import Api, collect, done, each_api
 from cluster import Cluster
-from fake import wait_for
+from programs import wait_for
+from proxy import Proxy
 
 import flotilla_client as fc
 from flotilla_client.testing import DevServer
@@ -214,9 +215,9 @@ def test_no_record_is_lost_when_a_member_joins_and_a_leader_is_killed(cluster: C
         join()
         send(values[:300])
         join()
-        leader = client._core.routes.topics["events"][0].endpoint
+        leader = json.loads(cluster.cli("topic describe events -o json"))["partitions"][0]["leader_node_id"]
         send(values[300:600])
-        cluster.control("kill", str(int(leader.split(":")[1]) - cluster.port + 1))
+        cluster.control("kill", str(leader))
         send(values[600:])
         producer.flush()
         assert client.list_offsets("events") == {0: 300, 1: 300, 2: 300}
@@ -368,7 +369,7 @@ def test_a_late_acknowledgement_succeeds(client: fc.Client) -> None:
     client.producer().send(topic, "v").result()
     receiver = client.receiver(topic, group=topic, auto_extend=False)
     [job] = receiver.receive()
-    wait_for(lambda: not receiver._core._inbox.find(job))
+    wait_for(lambda: job.lease_lost and client.get_job(topic, job, group=topic).state == "retrying")
     receiver.ack(job)
     assert client.get_job(topic, job, group=topic).state == "finished"
 
@@ -451,15 +452,22 @@ def test_the_dev_server_runs_only_inside_its_block(cluster: Cluster) -> None:
         fc.connect(asyncio.run(main()), connect_timeout=0.1)
 
 
-def test_one_node_forwards_to_all_leaders(client: fc.Client) -> None:
+def test_one_node_forwards_to_all_leaders(cluster: Cluster, client: fc.Client) -> None:
     client.create_topic("forwarded", partitions=6)
     # Another test has killed a node.
-    endpoint = client._core.transport.preferred
-    with fc.connect(endpoint, forward=True) as forwarding:
+    node = json.loads(cluster.cli("topic describe forwarded -o json"))["partitions"][0]["leader_node_id"]
+    with Proxy(f"127.0.0.1:{cluster.port + node - 1}") as proxy, fc.connect(proxy.endpoint, forward=True) as forwarding:
         with forwarding.producer() as producer:
             for partition in range(6):
                 producer.send("forwarded", "v", partition=partition)
         assert len(list(forwarding.reader("forwarded", until_end=True))) == 6
         jobs: list[fc.Job] = []
         forwarding.work("forwarded", group="forwarded", handler=jobs.append, until_empty=True)
-        assert (len(jobs), list(forwarding._core.transport._channels)) == (6, [endpoint])
+        assert len(jobs) == 6
+        # No partition is reachable without the proxy, so the client has no other connection.
+        (producer := forwarding.producer()).send("forwarded", "v").result()
+        with proxy.paused():
+            deliveries = [producer.send("forwarded", "v", partition=partition) for partition in range(6)]
+            for delivery in deliveries:
+                with pytest.raises(TimeoutError):
+                    delivery.result(0.1)

@@ -3,33 +3,15 @@
 import json
 import os
 import re
-from collections.abc import Iterator
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
 
-import pytest
 from programs import EXAMPLES, Program, python_example, until
 
 import flotilla_client as fc
-from flotilla_client.testing import DevServer
-
-pytestmark = pytest.mark.skipif("FLOTILLA_BIN" not in os.environ, reason="requires the programs in $FLOTILLA_BIN/plain")
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-
-
-@pytest.fixture(scope="module")
-def server() -> Iterator[DevServer]:
-    with DevServer(Path(os.environ["FLOTILLA_BIN"]) / "plain/flotilla-server") as server:
-        yield server
-
-
-@pytest.fixture
-def client(server: DevServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[fc.Client]:
-    monkeypatch.setenv("FLOTILLA_ENDPOINTS", server.endpoint)
-    with fc.connect() as client:
-        yield client
 
 
 def test_one_relay_at_a_time_sends_the_outbox(client: fc.Client, tmp_path: Path) -> None:

@@ -1,106 +1,121 @@
-"""Whatever a handler raises fails its attempt, unless the cause is outside the handler."""
+"""Whatever a handler raises fails its attempt with the handler's frames, unless the cause is outside the handler."""
 
 import asyncio
+import re
 import signal
-from contextlib import nullcontext
 from typing import Any
 
 import handlers
 import pytest
 from apis import Api, done, each_api
-from fake import FakeNode
+from scratch import Scratch
+from signals import handling
+from workers import settled, working
 
 import flotilla_client as fc
 from flotilla_client import aio
 
+each_place = pytest.mark.parametrize("processes", [False, True], ids=["in the worker", "in a process"])
+
+# The value selects the behavior of the handler.
+REASONS = {
+    "GeneratorExit": "GeneratorExit: own",
+    "BaseException": "BaseException: own",
+    "BaseExceptionGroup": "BaseExceptionGroup: own (1 sub-exception)",
+    "CancelledError": "CancelledError: own",
+}
+# The key selects the behavior of the handler. TOP is the frame of the coroutine function, if there is one.
+CAUSE = ["caused by KeyError: 'user'", "read_user", "fail"]
+STACKS = [
+    (b"plain", b"{}", "KeyError: 'user'", ["read_user", "fail", "TOP"]),
+    (b"mark", b"\xef\xbb\xbf{}", "KeyError: 'user'", ["read_user", "fail", "TOP"]),
+    (b"text", b"hello", "InvalidArgumentError: .*/0@2 is not JSON: Expecting value.*", ["read_user", "fail", "TOP"]),
+    (b"binary", b"\xff", "InvalidArgumentError: .* is not JSON: 'utf-8'.*", ["read_user", "fail", "TOP"]),
+    (b"empty", None, "InvalidArgumentError: .* is not JSON: it is empty", ["read_user", "fail", "TOP"]),
+    (b"cause", b"{}", "no user", ["fail", "TOP", *CAUSE]),
+    (b"group", b"{}", r"ExceptionGroup: all \(1 sub-exception\)", ["fail", "TOP", *CAUSE]),
+    (b"dependency", b"{}", "InvalidVersion: .*", ["fail", "TOP"]),
+]
+
 
 @each_api
-@pytest.mark.parametrize("processes", [False, True], ids=["in the worker", "in a process"])
-@pytest.mark.parametrize(
-    ("value", "reason", "ending"),
-    [
-        (b"sys.exit", "SystemExit: 3", SystemExit(3)),
-        (b"KeyboardInterrupt", "KeyboardInterrupt: own", KeyboardInterrupt("own")),
-        (b"GeneratorExit", "GeneratorExit: own", None),
-        (b"BaseException", "BaseException: own", None),
-        (b"BaseExceptionGroup", "BaseExceptionGroup: own (1 sub-exception)", None),
-        (b"CancelledError", "CancelledError: own", None),
-    ],
-)
+@each_place
 def test_whatever_a_handler_raises_fails_its_attempt(
-    node: FakeNode,
-    api: Api,
-    caplog: pytest.LogCaptureFixture,
-    capfd: pytest.CaptureFixture[str],
-    processes: bool,
-    value: bytes,
-    reason: str,
-    ending: BaseException | None,
+    queue: Scratch, api: Api, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str], processes: bool
 ) -> None:
-    async def body(client: Any) -> None:
-        def on_settled(job: fc.Job, _: object) -> None:
-            if job.value == b"next":
-                worker.stop()
-
-        handler = handlers.act_async if api.is_async else handlers.act
-        worker = client.worker("t", group="g", handler=handler, processes=processes, on_settled=on_settled)
-        await done(worker.run())
-
-    if processes:  # An exit ends only the handler's process.
-        ending, reason = None, reason.replace("SystemExit:", "the handler process exited with code")
-    node.enqueue(value)
-    if not ending:
-        node.enqueue(b"next")
-    # `asyncio.run` replaces this handler, even if the shell has started the tests with SIGINT ignored.
-    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
-    try:
-        with pytest.raises(type(ending)) if ending else nullcontext() as raised:
-            api.run(body)
-    finally:
-        signal.signal(signal.SIGINT, previous)
-    assert (raised and raised.value.args) == (ending and ending.args)
-    assert (node.outcomes(value), node.requests["Settle"][0].reason) == (["RETRY"], reason)
-    assert node.outcomes(b"next") == ([] if ending else ["ACK"])
-    assert "for t/0@0 in attempt" in caplog.text + capfd.readouterr().err
+    # An exit ends only the handler's process.
+    exits = {"sys.exit": "the handler process exited with code 3", "KeyboardInterrupt": "KeyboardInterrupt: own"}
+    reasons = REASONS | (exits if processes else {})
+    queue.send(*reasons, "succeeds")
+    with working(api, queue, handlers.act_async if api.is_async else handlers.act, processes=processes):
+        assert [settled(queue, offset).last_error for offset in range(len(reasons) + 1)] == [*reasons.values(), None]
+    assert queue.states() == ["retrying"] * len(reasons) + ["finished"]
+    assert f"{queue.name}/0@0" in caplog.text + capfd.readouterr().err
 
 
 @each_api
-def test_an_exit_during_the_shutdown_releases_the_job(node: FakeNode, api: Api) -> None:
+@each_place
+def test_a_failure_has_the_handlers_frames(queue: Scratch, api: Api, processes: bool) -> None:
+    records = {key: value for key, value, _, _ in STACKS} | {b"recursion": b"", b"long": b""}
+    queue.client.configure_queue_group(queue.name, max_deliveries=1)
+    queue.send(*(fc.NewRecord(value, key=key) for key, value in records.items()))
+    handler = handlers.fail_async if api.is_async else handlers.fail
+    api.run(
+        lambda client: done(client.work(queue.name, handler=handler, processes=processes, breaker_failures=0, until_empty=True))
+    )
+    letters = {letter.record.key: letter for letter in queue.client.list_dead_letters(queue.name)}
+    for key, _, pattern, frames in STACKS:
+        expected = [frame.replace("TOP", "fail_async") for frame in frames if api.is_async or frame != "TOP"]
+        assert re.fullmatch(pattern, letters[key].reason)
+        assert re.sub(r"(?m)^tests/handlers\.py:\d+ in ", "", letters[key].stack or "").splitlines() == expected
+    assert 1 <= len((letters[b"recursion"].stack or "").splitlines()) <= 3
+    assert letters[b"long"].reason == "é" * 500
+    assert re.fullmatch(r"tests/handlers\.py.{,7}", letters[b"long"].stack or "")
+
+
+@each_api
+@pytest.mark.parametrize(("value", "ending"), [("sys.exit", SystemExit(3)), ("KeyboardInterrupt", KeyboardInterrupt("own"))])
+def test_an_exit_fails_the_attempt_and_ends_the_worker(queue: Scratch, api: Api, value: str, ending: BaseException) -> None:
+    handler = handlers.act_async if api.is_async else handlers.act
+    queue.send(value)
+    with handling(signal.SIGINT), pytest.raises(type(ending)) as raised:
+        api.run(lambda client: done(client.work(queue.name, handler=handler)))
+    job = queue.job()
+    assert (raised.value.args, job.state, job.last_error) == (ending.args, "retrying", f"{type(ending).__name__}: {ending}")
+
+
+@each_api
+def test_an_exit_during_the_shutdown_releases_the_job(queue: Scratch, api: Api) -> None:
     async def body(client: Any) -> None:
         def handler(job: fc.Job) -> None:
             worker.stop()
             raise SystemExit
 
-        worker = client.worker("t", group="g", handler=handler)
+        worker = client.worker(queue.name, handler=handler)
         with pytest.raises(SystemExit):
             await (worker.run() if api.is_async else done(worker.run()))
 
-    node.enqueue(b"a")
+    queue.send("a")
     api.run(body)
-    assert node.outcomes(b"a") == ["RELEASE"]
+    assert queue.states() == ["waiting"]
 
 
-def test_ctrl_c_inside_a_handler_releases_the_job(node: FakeNode) -> None:
+def test_ctrl_c_inside_a_handler_releases_the_job(queue: Scratch) -> None:
     async def handler(job: fc.Job) -> None:
         signal.raise_signal(signal.SIGINT)
 
     async def main() -> None:
-        signal.signal(signal.SIGINT, signal.default_int_handler)
         async with aio.connect() as client:
-            with pytest.raises(KeyboardInterrupt):
-                await client.work("t", group="g", handler=handler)
+            with handling(signal.SIGINT), pytest.raises(KeyboardInterrupt):
+                await client.work(queue.name, handler=handler)
 
-    node.enqueue(b"a")
-    previous = signal.getsignal(signal.SIGINT)
-    try:
-        asyncio.run(main())
-    finally:
-        signal.signal(signal.SIGINT, previous)
-    assert node.outcomes(b"a") == ["RELEASE"]
+    queue.send("a")
+    asyncio.run(main())
+    assert queue.states() == ["waiting"]
 
 
-@pytest.mark.parametrize(("target", "outcomes"), [("its own task", ["RETRY", "ACK"]), ("all tasks", ["RELEASE"])])
-def test_only_the_workers_cancellation_releases_the_job(node: FakeNode, target: str, outcomes: list[str]) -> None:
+@pytest.mark.parametrize(("target", "states"), [("its own task", ["retrying", "finished"]), ("all tasks", ["waiting"] * 2)])
+def test_only_the_workers_cancellation_releases_the_job(queue: Scratch, target: str, states: list[str]) -> None:
     async def main() -> None:
         async def handler(job: fc.Job) -> None:
             if job.value == b"next":
@@ -112,11 +127,9 @@ def test_only_the_workers_cancellation_releases_the_job(node: FakeNode, target: 
 
         outer = asyncio.current_task()
         async with aio.connect() as client:
-            worker = client.worker("t", group="g", handler=handler)
+            worker = client.worker(queue.name, handler=handler)
             await asyncio.wait([asyncio.create_task(worker.run())])
 
-    node.enqueue(b"a")
-    if target == "its own task":
-        node.enqueue(b"next")
+    queue.send("a", "next")
     asyncio.run(main())
-    assert node.outcomes(b"a") + node.outcomes(b"next") == outcomes
+    assert queue.states() == states

@@ -1,35 +1,16 @@
 """The short path of a queue, against a real node."""
 
-import os
-from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import handlers
 import pytest
 from apis import Api, collect, done, each_api
-from fake import wait_for
+from programs import wait_for
 
 import flotilla_client as fc
-from flotilla_client.testing import DevServer
-
-pytestmark = pytest.mark.skipif("FLOTILLA_BIN" not in os.environ, reason="requires the programs in $FLOTILLA_BIN/plain")
-
-
-@pytest.fixture(scope="module")
-def server() -> Iterator[DevServer]:
-    with DevServer(Path(os.environ["FLOTILLA_BIN"]) / "plain/flotilla-server") as server:
-        yield server
-
-
-@pytest.fixture
-def client(server: DevServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[fc.Client]:
-    monkeypatch.setenv("FLOTILLA_ENDPOINTS", server.endpoint)
-    with fc.connect() as client:
-        yield client
 
 
 @each_api

@@ -1,100 +1,73 @@
-"""Checksums, gaps, divergence and changes of the topic."""
+"""The fields of a record, and the positions of a reader."""
 
+import pickle
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from fake import LOST, FakeNode, batch, error
+from apis import Api, collect, done, each_api
+from scratch import Scratch
 
 import flotilla_client as fc
-from flotilla_client._proto.records_pb2 import Records
 
 
-def test_the_checksum_covers_the_bytes_as_received(node: FakeNode, client: fc.Client) -> None:
-    body = b"\x0a\x06\x22\x01v\x1a\x01k"  # The value precedes the key.
-    assert Records.FromString(body).SerializeToString() != body
-    node.log[0] = [batch(0, 1, body)]
-    assert [(record.key, record.value) for record in client.reader("t").poll()] == [(b"k", b"v")]
+@each_api
+def test_a_record_keeps_its_fields(queue: Scratch, api: Api) -> None:
+    name, headers = queue.name, [("a", b"1"), ("a", "é".encode()), ("routing-key", b"eu.de")]
+    fields: dict[str, Any] = {"key": bytearray(b"k"), "message_id": "m", "routing_key": "eu.de", "timestamp_ms": 7}
+
+    async def body(client: Any) -> None:
+        producer = client.producer()
+        delivery = await done(producer.send(name, '"é"', headers=[("a", memoryview(b"1")), ("a", "é")], **fields))
+        assert await done(delivery.result()) == fc.Receipt(name, 0, 0)
+        for value in (None, b"", memoryview(b"a-b-")[::2]):
+            await done(producer.send(name, value, key=value))
+        await done(producer.flush())
+        first, *others = await collect(client.reader(name, until_end=True))
+        [job] = await done(client.receiver(name).receive(max_jobs=1))
+        assert [(record.key, record.value) for record in others] == [(None, None), (b"", b""), (b"ab", b"ab")]
+        assert (type(first), type(job), job.attempt) == (fc.Record, fc.Job, 1)
+        for record in (first, job):
+            assert (record.address, record.key, record.message_id, record.timestamp_ms) == (f"{name}/0@0", b"k", "m", 7)
+            assert (record.json(), record.header("a"), record.header("b")) == ("é", "é".encode(), None)
+            assert (list(record.headers), record.routing_key, record.schema_id) == (headers, "eu.de", None)
+            assert pickle.loads(pickle.dumps(record)) == record
+
+    api.run(body)
 
 
-def test_a_corrupt_batch_is_reported_and_not_skipped(node: FakeNode, client: fc.Client) -> None:
-    node.log[0] = [batch(0, 1), batch(1, 1), batch(2, 1)]
-    node.log[0][1].crc32c ^= 1
-    reader = client.reader("t")
-    assert [record.offset for record in reader.poll()] == [0]
+@each_api
+def test_a_reader_starts_and_seeks_at_each_kind_of_position(topic: Scratch, api: Api) -> None:
+    future = datetime.now(UTC) + timedelta(days=1)
+    positions = [("earliest", 0), ("latest", 3), (1, 1), (datetime.fromtimestamp(0, UTC), 0), (future, 3)]
+
+    async def body(client: Any) -> None:
+        seeking = client.reader(topic.name)
+        for position, offset in positions:
+            for start in (position, {0: position}):
+                reader = client.reader(topic.name, start=start, until_end=True)
+                assert [record.offset for record in await collect(reader)] == list(range(offset, 3))
+                assert (reader.at_end(), await done(reader.poll()), reader.positions()) == (True, [], {0: 3})
+            await done(seeking.seek(0, position))
+            assert seeking.positions() == {0: offset}
+        await done(seeking.seek(0, 1))
+        assert [record.offset for record in await done(seeking.poll(max_records=1))] == [1]
+        assert seeking.positions() == {0: 2}
+
+    topic.send(*"abc")
+    api.run(body)
+
+
+def test_a_position_outside_the_log_follows_the_policy(
+    client: fc.Client, topic: Scratch, caplog: pytest.LogCaptureFixture
+) -> None:
+    topic.send("a")
+    reader = client.reader(topic.name, start=9)
     for _ in range(2):
-        with pytest.raises(fc.CorruptBatchError, match="t/0@1"):
-            reader.poll()
-    reader.seek(0, 2)
-    assert next(reader).offset == 2
-
-
-def test_sparse_batches_keep_their_offsets(node: FakeNode, client: fc.Client) -> None:
-    body = Records(records=[{"offset_delta": delta} for delta in (1, 2, 5)]).SerializeToString()
-    node.script["Fetch"] += [LOST, {"partitions": [{"batches": [batch(100, 3, body)], "next_offset": 110}]}]
-    reader = client.reader("t", start=102)
-    assert [record.offset for record in reader.poll()] == [102, 105]
-    assert reader.positions() == {0: 110}
-    assert node.requests["Fetch"][0].sparse
-
-
-@pytest.mark.parametrize(("fault", "rack"), [({"partitions": [{"error": error("NOT_LEADER")}]}, "b"), (LOST, "")])
-def test_a_reader_with_a_rack_moves_to_a_follower_and_back(node: FakeNode, client: fc.Client, fault: Any, rack: str) -> None:
-    with FakeNode() as follower:
-        replica = {"node_id": 2, "endpoint": follower.endpoint, "leader_epoch": node.leader_epoch}
-        node.script["Fetch"].append({"partitions": [{"preferred_read_replica": replica}]})
-        follower.script["Fetch"] += [{"partitions": [{"batches": [batch(0, 1)], "next_offset": 1}]}, fault]
-        node.log[0] = [batch(1, 1)]
-        reader = client.reader("t", rack="b")
-        assert [next(reader).offset for _ in range(2)] == [0, 1]
-    for served, expected in [(follower, [(0, "b"), (1, "b")]), (node, [(0, "b"), (1, rack)])]:
-        assert [(one.partitions[0].fetch_offset, one.rack_id) for one in served.requests["Fetch"][:2]] == expected
-
-
-def test_an_unannounced_gap_is_an_error(node: FakeNode, client: fc.Client) -> None:
-    node.log[0] = [batch(5, 1)]
-    with pytest.raises(fc.CorruptBatchError, match="missing"):
-        client.reader("t", isolation="read_uncommitted").poll()
-
-
-@pytest.mark.parametrize("policy", ["fail", "earliest"])
-@pytest.mark.parametrize(
-    ("fault", "resumed"), [({"diverging_offset": 2}, 2), ({"error": error("OFFSET_OUT_OF_RANGE")}, 0), (None, 0)]
-)
-def test_a_lost_position_follows_the_policy(node: FakeNode, client: fc.Client, policy: Any, fault: Any, resumed: int) -> None:
-    node.log[0] = [batch(0, 3)]
-    reader = client.reader("t", out_of_range=policy)
-    assert len(reader.poll()) == 3
-    if fault:
-        node.script["Fetch"].append({"partitions": [fault]})
-    else:
-        node.topic_id = "recreated"
-    if policy == "fail":
         with pytest.raises(fc.OffsetOutOfRangeError):
             reader.poll()
-        reader.seek(0, resumed)
-    assert next(reader).offset == resumed
-    for request in node.requests["Fetch"]:
-        assert request.partitions[0].last_fetched_epoch == (request.partitions[0].fetch_offset == 3)
-
-
-@pytest.mark.parametrize(("compacted", "expected"), [(False, [0, 1]), (True, [0, 1, 2, 3, 4])])
-def test_a_read_to_the_end_follows_compaction(node: FakeNode, client: fc.Client, compacted: bool, expected: list[int]) -> None:
-    node.log[0] = [batch(0, 1), batch(1, 5)]
-    node.script["ListOffsets"] += [{"results": [{"offset": offset}]} for offset in (0, 2)]
-    first = {"batches": node.log[0][:1], "next_offset": 1, "last_stable_offset": 5, "compacted": compacted}
-    node.script["Fetch"].append({"partitions": [first]})
-    reader = client.reader("t", until_end=True)
-    assert not reader.at_end()
-    assert [record.offset for record in reader] == expected
-    assert (reader.at_end(), reader.poll(), reader.positions()) == (True, [], {0: len(expected)})
-
-
-def test_a_read_to_the_end_of_an_empty_topic_does_not_wait(client: fc.Client) -> None:
-    assert list(client.reader("t", until_end=True)) == []
-
-
-def test_added_partitions_are_read_from_the_start(node: FakeNode, client: fc.Client) -> None:
-    node.log[0] = node.log[1] = [batch(0, 1)]
-    reader = client.reader("t", start="latest")
-    node.partitions = 2
-    assert [(record.partition, record.offset) for record in reader.poll()] == [(1, 0)]
+    reader.seek(0, 0)
+    assert next(reader).offset == next(client.reader(topic.name, start=9, out_of_range="earliest")).offset == 0
+    assert [(one.name, one.levelname) for one in caplog.records if topic.name in one.message] == [
+        ("flotilla_client", "WARNING")
+    ]

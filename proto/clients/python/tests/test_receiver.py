@@ -1,120 +1,98 @@
 """Batches of jobs with explicit settlement."""
 
-import asyncio
-import pickle
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 from apis import Api, done, each_api, entered
-from fake import FakeNode, LeaseClock, error, wait_for
+from programs import wait_for
+from scratch import Scratch
 
 import flotilla_client as fc
-from flotilla_client import aio
+
+
+async def receive(receiver: Any, count: int) -> list[fc.Job]:
+    jobs: list[fc.Job] = []
+    while len(jobs) < count:
+        jobs += await done(receiver.receive())
+    return jobs
 
 
 @each_api
-def test_each_job_gets_its_outcome(node: FakeNode, api: Api) -> None:
+def test_each_job_gets_its_outcome(queue: Scratch, api: Api) -> None:
     async def body(client: Any) -> None:
-        async with entered(client.receiver("t", group="g")) as receiver:
-            a, b, c, d, _ = await done(receiver.receive())
-            assert pickle.loads(pickle.dumps(a)) == a
-            await done(receiver.extend(a, 90))
+        async with entered(client.receiver(queue.name)) as receiver:
+            a, b, c, d, _ = await receive(receiver, 5)
             await done(receiver.ack([a, a]))
-            await done(receiver.retry(b, "later", delay=7))
+            await done(receiver.retry(b, "later", delay=timedelta(days=2)))
             await done(receiver.reject([c], "bad"))
-            await done(receiver.release(job for job in [d]))
+            await done(receiver.release((job for job in [d]), delay=3600))
+            await done(receiver.ack([]))
             with pytest.raises(fc.InvalidArgumentError, match="already settled"):
                 await done(receiver.ack(a))
             assert await done(receiver.receive(0)) == []
 
-    node.enqueue(*(values := [b"a", b"b", b"c", b"d", b"e"]))
+    queue.send(*"abcde")
     api.run(body)
-    assert [node.outcomes(value) for value in values] == [["EXTEND", "ACK"], ["RETRY"], ["REJECT"], ["RELEASE"], ["RELEASE"]]
-    assert [(one.reason, one.delay.seconds) for one in node.requests["Settle"][:4]] == [
-        ("", 90),
-        ("", 0),
-        ("later", 7),
-        ("bad", 0),
-    ]
+    assert queue.states() == ["finished", "retrying", "dead", "delayed", "waiting"]
+    retried = queue.job(1)
+    assert retried.last_error == "later" and retried.due and retried.due > datetime.now(UTC) + timedelta(days=1)
 
 
-def test_a_lost_lease_does_not_affect_the_other_jobs(node: FakeNode, client: fc.Client) -> None:
-    node.enqueue(b"a", b"b", b"c")
-    node.is_older, node.expired = True, {b"a"}
-    receiver = client.receiver("t", group="g")
-    a, b, c = receiver.receive()
-    node.pushed.put({"lease_lost": {"delivery_ids": [b"a"]}})
-    wait_for(lambda: a.lease_lost and not receiver._core._inbox.find(a))
-    with pytest.raises(fc.FencedError):
-        receiver.ack([a, b])
-    assert node.outcomes(b"b") == ["ACK"]
-    node.script["Settle"].append(error("LEASE_EXPIRED"))
-    with pytest.raises(fc.FencedError):
-        receiver.extend(c)
+@each_api
+def test_receive_does_not_wait_for_a_full_batch_and_does_not_exceed_it(queue: Scratch, api: Api) -> None:
+    async def body(client: Any) -> None:
+        receiver = client.receiver(queue.name)
+        queue.send("single")
+        assert [job.value for job in await done(receiver.receive(max_jobs=100))] == [b"single"]
+        queue.send(*"abc")
+        assert [[job.value for job in await done(receiver.receive(max_jobs=1))] for _ in range(3)] == [[b"a"], [b"b"], [b"c"]]
+
+    api.run(body)
 
 
-def test_only_an_acknowledgement_is_sent_after_the_lease_is_lost(node: FakeNode, client: fc.Client) -> None:
-    node.enqueue(b"a")
-    node.expired.add(b"a")
-    receiver = client.receiver("t", group="g")
-    [job] = receiver.receive()
-    node.pushed.put({"lease_lost": {"delivery_ids": [b"a"]}})
-    wait_for(lambda: job.lease_lost and not receiver._core._inbox.find(job))
-    for refused in (receiver.retry, receiver.extend, client.receiver("t", group="other").ack):
+@each_api
+def test_a_lost_lease_does_not_affect_the_other_jobs(queue: Scratch, api: Api) -> None:
+    async def body(client: Any) -> None:
+        receiver = client.receiver(queue.name)
+        lost, extended = await receive(receiver, 2)
+        queue.revoke(lost.offset)
+        wait_for(lambda: lost.lease_lost)
         with pytest.raises(fc.FencedError):
-            refused(job)
-    receiver.ack(job)
-    with pytest.raises(fc.FencedError):
-        receiver.ack(job)
-    assert node.outcomes(b"a") == ["ACK"]
+            await done(receiver.extend([lost, extended], timedelta(hours=10)))
+        expires = queue.job(extended.offset).lease_expires
+        assert expires and expires > datetime.now(UTC) + timedelta(hours=9) and not extended.lease_lost
+        with pytest.raises(fc.FencedError):
+            await done(receiver.retry([lost, extended]))
+
+    queue.send("lost", "extended")
+    api.run(body)
+    assert queue.states() == ["delayed", "retrying"]
 
 
-def test_an_acknowledgement_requires_the_sent_records(node: FakeNode, client: fc.Client) -> None:
-    node.enqueue(b"a")
-    node.script["Produce"].append({"error": error("PERMISSION_DENIED")})
-    receiver = client.receiver("t", group="g")
-    jobs = receiver.receive()
-    wait_for(client.producer().send("t", "result").done)
-    with pytest.raises(fc.PermissionDeniedError):
-        receiver.ack(jobs)
-    assert not node.outcomes(b"a")
+@each_api
+def test_only_an_acknowledgement_succeeds_after_the_lease_has_expired(queue: Scratch, api: Api) -> None:
+    async def body(client: Any) -> None:
+        receiver = client.receiver(queue.name, auto_extend=False)
+        [job] = await done(receiver.receive())
+        wait_for(lambda: job.lease_lost and queue.job().state == "retrying")
+        with pytest.raises(fc.FencedError):
+            await done(receiver.extend(job))
+        await done(receiver.ack(job))
+
+    queue.client.configure_queue_group(queue.name, lease=0.5)
+    queue.send("a")
+    api.run(body)
+    assert queue.states() == ["finished"]
 
 
-def test_leases_are_confirmed_and_extended(node: FakeNode, client: fc.Client, clock: LeaseClock) -> None:
-    node.enqueue(b"expired", confirm_start=True)
-    node.enqueue(b"valid", confirm_start=True)
-    node.script["Settle"].append(error("LEASE_EXPIRED"))
-    node.group = {"custom_policy": {"lease_duration": {"seconds": 600}}}
-    assert [job.value for job in client.receiver("t", group="g").receive(max_jobs=1)] == [b"valid"]
-    clock.is_late = True
-    wait_for(lambda: node.outcomes(b"valid")[:2] == ["EXTEND", "EXTEND"])
-
-
-def test_receive_can_be_cancelled_and_ends_on_close(node: FakeNode) -> None:
-    async def main() -> None:
-        async with aio.connect() as client:
-            receiver = await client.receiver("t", group="g")
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(receiver.receive(), 0.02)
-            waiting = asyncio.create_task(receiver.receive())
-            await asyncio.sleep(0)
-            await receiver.close()
-            with pytest.raises(fc.ClosedError):
-                await waiting
-
-    asyncio.run(main())
-
-
-@pytest.mark.parametrize(("share", "warnings"), [(None, 1), (0, 0), (5, 0)])
-def test_a_canary_without_a_share_warns_once(
-    node: FakeNode, client: fc.Client, clock: LeaseClock, caplog: pytest.LogCaptureFixture, share: int | None, warnings: int
-) -> None:
-    node.partitions, node.group = (
-        2,
-        {"canary": True, "canary_percent": share, "custom_policy": {"lease_duration": {"seconds": 600}}},
-    )
-    node.enqueue(b"a")
-    client.receiver("t", group="g", canary=True).receive()
-    clock.is_late = True
-    wait_for(lambda: len(node.outcomes(b"a")) >= 2)
-    assert caplog.text.count("no canary share") == warnings
+def test_a_lease_is_extended_and_a_cancellation_is_signalled(client: fc.Client, queue: Scratch) -> None:
+    client.configure_queue_group(queue.name, lease=3)
+    queue.send("a")
+    [job] = client.receiver(queue.name).receive()
+    first = queue.job().lease_expires
+    wait_for(lambda: queue.job().lease_expires != first)
+    assert (queue.job().state, job.cancel_requested) == ("running", False)
+    client.cancel_jobs(queue.name, positions=[job])
+    wait_for(lambda: job.cancel_requested)
+    assert not job.lease_lost

@@ -1,4 +1,4 @@
-"""How the test fixture reports a server that does not start."""
+"""The helpers for an application's tests."""
 
 import tempfile
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import flotilla_client as fc
-from flotilla_client.testing import DevServer
+from flotilla_client.testing import DevServer, request_cancel
 
 
 def test_a_missing_program_is_explained(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -31,3 +31,10 @@ def test_a_failed_start_is_explained(
     with pytest.raises(fc.UnavailableError, match=message):
         DevServer(program, timeout=timeout).start()
     assert list(tmp_path.iterdir()) == [program]
+
+
+def test_a_test_can_cancel_its_own_job() -> None:
+    job = fc.Job("t", 0, 0, b"v")
+    before = job.cancel_requested
+    request_cancel(job)
+    assert (before, job.cancel_requested, job.lease_lost) == (False, True, False)

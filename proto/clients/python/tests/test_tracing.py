@@ -1,16 +1,13 @@
 """The caller's context travels from every way to write a record to every way to process it."""
 
-import os
-from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
-from pathlib import Path
 from random import Random
 from typing import Any
 from uuid import uuid4
 
 import pytest
 from apis import Api, done, each_api, entered
-from fake import FakeNode
 from opentelemetry import baggage, context, propagate, trace
 from opentelemetry.context import Context
 from opentelemetry.propagators.composite import CompositePropagator
@@ -19,9 +16,10 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.sdk.trace.sampling import ALWAYS_ON, ParentBased
+from programs import wait_for
+from scratch import Scratch
 
 import flotilla_client as fc
-from flotilla_client.testing import DevServer
 
 
 class Custom(CompositePropagator):
@@ -95,14 +93,6 @@ def exporter() -> InMemorySpanExporter:
     return exporter
 
 
-@pytest.fixture(scope="module")
-def server() -> Iterator[DevServer]:
-    if not (programs := os.environ.get("FLOTILLA_BIN")):
-        pytest.skip("requires the programs in $FLOTILLA_BIN/plain")
-    with DevServer(Path(programs, "plain/flotilla-server")) as server:
-        yield server
-
-
 def observe(record: fc.Record) -> object:
     span: Any = trace.get_current_span()
     seen = {
@@ -115,9 +105,13 @@ def observe(record: fc.Record) -> object:
     return [name for name, _ in record.headers], {name: value for name, value in seen.items() if value}
 
 
-@each_api
-@pytest.mark.parametrize("case", CASES.values(), ids=list(CASES))
-def test_the_context_arrives(server: DevServer, monkeypatch: pytest.MonkeyPatch, api: Api, case: Case) -> None:
+@pytest.mark.parametrize(
+    ("api", "name"),
+    [pytest.param(Api(False), name, id=name) for name in CASES]
+    + [pytest.param(Api(True), name, id=f"{name}, asyncio") for name in ("whole context", "no context", "custom propagator")],
+)
+def test_the_context_arrives(endpoint: str, monkeypatch: pytest.MonkeyPatch, api: Api, name: str) -> None:
+    case = CASES[name]
     monkeypatch.setenv("FLOTILLA_BAGGAGE", case.sends_baggage)
     topic, value = uuid4().hex, Random(0).randbytes(case.size)
     expected = [([*case.headers, *case.added], case.seen)] * 4
@@ -154,7 +148,6 @@ def test_the_context_arrives(server: DevServer, monkeypatch: pytest.MonkeyPatch,
         await done(worker.run())
         assert results == expected
 
-    monkeypatch.setenv("FLOTILLA_ENDPOINTS", server.endpoint)
     propagate.set_global_textmap(case.propagator)
     try:
         api.run(write)
@@ -164,32 +157,55 @@ def test_the_context_arrives(server: DevServer, monkeypatch: pytest.MonkeyPatch,
         propagate.set_global_textmap(STANDARD)
 
 
-def test_send_and_process_are_children_of_the_callers_span(
-    node: FakeNode, client: fc.Client, exporter: InMemorySpanExporter
-) -> None:
+@each_api
+def test_send_and_process_are_children_of_the_callers_span(queue: Scratch, exporter: InMemorySpanExporter, api: Api) -> None:
+    tracer = trace.get_tracer("test")
+
+    async def body(client: Any) -> None:
+        def handler(job: fc.Job) -> None:
+            tracer.start_span("charge").end()
+            worker.stop()
+            raise fc.Reject
+
+        producer = client.producer()
+        with tracer.start_as_current_span("checkout"):
+            await done(producer.send(queue.name, "traced", headers={"correlation-id": "trip-7"}))
+        await done(producer.flush())
+        worker = client.worker(queue.name, handler=handler)
+        await done(worker.run())
+        await done(producer.send(queue.name, "untraced"))
+
     exporter.clear()
-    tracer, producer = trace.get_tracer("test"), client.producer()
-    with tracer.start_as_current_span("checkout"):
-        producer.send("t", "traced", headers={"correlation-id": "trip-7"}).result()
-    producer.send("t", "untraced").result()
-    traced, untraced = client.reader("t").poll()
-    assert not untraced.headers
-
-    def handler(job: fc.Job) -> None:
-        tracer.start_span("charge").end()
-        worker.stop()
-        raise fc.Reject
-
-    node.enqueue(b"a", record={"headers": [{"key": key, "value": value} for key, value in traced.headers]})
-    worker = client.worker("t", group="g", handler=handler)
-    worker.run()
-    send, checkout, charge, process = exporter.get_finished_spans()
-    assert (send.name, process.name) == ("send t", "process t")
+    api.run(body)
+    spans = sorted(exporter.get_finished_spans(), key=lambda span: span.name)
+    assert [span.name for span in spans] == ["charge", "checkout", f"process {queue.name}", f"send {queue.name}"]
+    charge, checkout, process, send = spans
     for child, parent in ((send, checkout), (process, checkout), (charge, process)):
         assert child.parent and child.parent.span_id == parent.context.span_id
-    assert [request.traceparent[36:52] for request in node.requests["Produce"]] == [f"{send.context.span_id:016x}", ""]
-    expected = {"messaging.consumer.group.name": "g", "messaging.message.conversation_id": "trip-7", "error.type": "Reject"}
+    assert (send.kind, process.kind) == (trace.SpanKind.PRODUCER, trace.SpanKind.CONSUMER)
+    expected = {
+        "messaging.consumer.group.name": queue.name,
+        "messaging.message.conversation_id": "trip-7",
+        "error.type": "Reject",
+    }
     assert expected.items() <= dict(process.attributes or {}).items()
+
+
+@pytest.mark.parametrize("expected_offset", [0, 99], ids=["stored", "refused"])
+def test_a_batch_has_one_span_under_its_first_sampled_record(
+    client: fc.Client, topic: Scratch, exporter: InMemorySpanExporter, expected_offset: int
+) -> None:
+    contexts = [f"00-{span:032}-{span:016}-{flags:02}" for span, flags in ((1, 0), (2, 1), (3, 1))]
+    records = [fc.NewRecord("v", headers={"traceparent": context}) for context in contexts]
+    exporter.clear()
+    with suppress(fc.OffsetConflictError):
+        client.producer().send_batch(topic.name, records, partition=0, expected_offset=expected_offset).result()
+    wait_for(exporter.get_finished_spans)
+    [span] = exporter.get_finished_spans()
+    assert (span.parent and span.parent.span_id, [link.context.span_id for link in span.links]) == (2, [3])
+    attributes = dict(span.attributes or {})
+    assert (attributes["messaging.batch.message_count"], attributes["messaging.destination.name"]) == (3, topic.name)
+    assert ("error.type" in attributes, span.status.is_ok) == (bool(expected_offset), not expected_offset)
 
 
 def test_only_the_span_of_a_job_has_an_attempt(exporter: InMemorySpanExporter) -> None:

@@ -1,186 +1,179 @@
-"""Outcomes, leases and shutdown."""
+"""Handlers in threads and tasks: outcomes, concurrency, timeouts and shutdown."""
 
 import asyncio
-from collections.abc import Callable
+import threading
 from typing import Any
 
 import pytest
-from fake import LOST, FakeNode, LeaseClock, error, wait_for
+from apis import Api, done, each_api
+from programs import wait_for
+from proxy import Proxy
+from scratch import Scratch
+from workers import settled, working
 
 import flotilla_client as fc
 
-
-def run_one(client: fc.Client, handler: Callable[[fc.Job], object]) -> fc.FlotillaError | None:
-    results = []
-
-    def on_settled(job: fc.Job, failure: fc.FlotillaError | None) -> None:
-        results.append(failure)
-        worker.stop()
-
-    worker = client.worker("t", group="g", handler=handler, on_settled=on_settled)
-    worker.run()
-    return results[0]
-
-
-@pytest.mark.parametrize(
-    ("raised", "expected"),
-    [
-        (None, ("ACK", "", 0)),
-        (ValueError("bad \udc80"), ("RETRY", "ValueError: bad ?", 0)),
-        (asyncio.CancelledError(), ("RETRY", "CancelledError: ", 0)),
-        (fc.Retry("later", delay=7), ("RETRY", "later", 7)),
-        (fc.Reject("€" * 1000), ("REJECT", "€" * 333, 0)),
-        (fc.Release(), ("RELEASE", "", 0)),
-        (fc.Release("busy", delay=7), ("RELEASE", "", 7)),
-    ],
-)
-def test_the_handler_selects_the_outcome(node: FakeNode, client: fc.Client, raised: Any, expected: Any) -> None:
-    def handler(job: fc.Job) -> None:
-        if raised:
-            raise raised
-
-    node.enqueue(b"a")
-    assert run_one(client, handler) is None
-    [settlement] = node.requests["Settle"]
-    assert (*node.outcomes(b"a"), settlement.reason, settlement.delay.seconds) == expected
+# How the handler ends, with what, and the job's state and last error.
+OUTCOMES: list[tuple[str, Any, str, str | None]] = [
+    ("return", None, "finished", None),
+    ("return", False, "finished", None),
+    ("return", fc.Retry("returned"), "retrying", "returned"),
+    ("return", fc.Reject("returned"), "dead", "returned"),
+    ("raise", ValueError("bad \udc80"), "retrying", "ValueError: bad ?"),
+    ("raise", fc.Retry("later", delay=7200), "retrying", "later"),
+    ("raise", fc.Reject("€" * 1000), "dead", "€" * 85),
+    ("raise", fc.Release("busy", delay=7200), "delayed", None),
+    ("return", fc.Release, "waiting", None),
+]
 
 
-def test_a_handler_that_cannot_complete_stops_the_worker(node: FakeNode, client: fc.Client) -> None:
-    node.enqueue(b"a")
+@each_api
+def test_the_handler_selects_the_outcome(queue: Scratch, api: Api, caplog: pytest.LogCaptureFixture) -> None:
+    results: dict[int, object] = {}
+
+    async def body(client: Any) -> None:
+        async def handler(job: fc.Job) -> object:
+            ending, outcome, _, _ = OUTCOMES[job.offset]
+            if outcome is fc.Release:
+                worker.stop()
+            if ending == "raise":
+                raise outcome
+            return outcome
+
+        async def on_settled(job: fc.Job, error: object) -> None:
+            results[job.offset] = error
+
+        worker = client.worker(queue.name, handler=api.callback(handler), on_settled=api.callback(on_settled))
+        await done(worker.run())
+
+    queue.client.configure_queue_group(queue.name, max_in_flight=1)  # The last job must start last.
+    queue.send(*"v" * len(OUTCOMES))
+    api.run(body)
+    jobs = map(queue.job, range(len(OUTCOMES)))
+    assert [(job.state, job.last_error) for job in jobs] == [outcome[2:] for outcome in OUTCOMES]
+    assert results == dict.fromkeys(range(len(OUTCOMES)))
+    [logged] = [record for record in caplog.records if record.levelname == "ERROR"]
+    assert logged.name == "flotilla_client" and f"{queue.name}/0@4" in logged.message
+    assert logged.exc_info and logged.exc_info[0] is ValueError
+
+
+@each_api
+def test_handlers_run_concurrently_up_to_the_limit(queue: Scratch, api: Api) -> None:
+    running: set[int] = set()
+    counts: list[int] = []
+
+    async def body(client: Any) -> None:
+        barrier: Any = (asyncio.Barrier if api.is_async else threading.Barrier)(3)
+
+        async def handler(job: fc.Job) -> None:
+            running.add(job.offset)
+            counts.append(len(running))
+            await done(barrier.wait())
+            running.remove(job.offset)
+
+        await done(client.work(queue.name, handler=api.callback(handler), concurrency=3, until_empty=True))
+
+    queue.send(*"v" * 9)
+    api.run(body)
+    assert (len(counts), max(counts), queue.states()) == (9, 3, ["finished"] * 9)
+
+
+@each_api
+def test_a_job_that_times_out_fails_and_the_next_one_runs(queue: Scratch, api: Api) -> None:
+    hanging, ended = [], threading.Event()
+
+    async def handler(job: fc.Job) -> None:
+        if job.value == b"hangs":
+            hanging.append(job)
+            try:
+                await done(asyncio.Event().wait() if api.is_async else ended.wait())
+            finally:
+                ended.set()
+
+    queue.send("hangs", "next")
+    with working(api, queue, api.callback(handler), handler_timeout=0.3, shutdown_timeout=3600):
+        assert "timed out" in str(settled(queue, 0).last_error)
+        assert (settled(queue, 1).state, hanging[0].lease_lost) == ("finished", True)
+        assert ended.is_set() is api.is_async  # A task is cancelled, but a thread continues.
+    ended.set()
+    assert queue.states() == ["retrying", "finished"]
+
+
+def test_abandoned_threads_are_limited(client: fc.Client, queue: Scratch) -> None:
+    ended = threading.Event()
+    queue.send(*"v" * 300)
+    with pytest.raises(fc.FlotillaError, match="processes=True"):
+        client.work(queue.name, handler=lambda _: ended.wait(), handler_timeout=0.01, concurrency=40, breaker_failures=0)
+    ended.set()
+
+
+def test_a_handler_that_cannot_complete_stops_the_worker(client: fc.Client, queue: Scratch) -> None:
+    queue.send("a")
     with pytest.raises(TypeError):
-        client.work("t", group="g", handler=lambda _: asyncio.sleep(0))
-    assert node.outcomes(b"a") == ["RELEASE"]
+        client.work(queue.name, handler=lambda _: asyncio.sleep(0))
+    assert queue.states() == ["waiting"]
 
 
-@pytest.mark.usefixtures("each_node", "prefetching")
-def test_a_blocked_handler_keeps_its_lease_and_releases_prefetched_jobs(
-    node: FakeNode, client: fc.Client, clock: LeaseClock
-) -> None:
-    def handler(job: fc.Job) -> None:
-        clock.is_late = True
-        wait_for(lambda: len(node.outcomes(b"a")) >= 2)
-
-    node.group = {"custom_policy": {"lease_duration": {"seconds": 600}}}
-    node.enqueue(b"a", b"b")
-    run_one(client, handler)
-    assert {one.delay.seconds for one in node.requests["Settle"]} == {0, 600}
-    assert (node.outcomes(b"a")[:2], node.outcomes(b"b")) == (["EXTEND", "EXTEND"], ["UNPROCESSED"])
-
-
-@pytest.mark.parametrize(
-    ("retried", "is_unknown"),
-    [
-        (error("INVALID_RECORD_STATE", applied="true"), None),
-        (error("NOT_LEADER", "REFRESH_METADATA"), None),
-        (error("INVALID_RECORD_STATE", applied="false"), False),
-        (error("INVALID_RECORD_STATE", state="SETTLED"), True),
-        (error("LEASE_EXPIRED"), False),
-    ],
-)
-def test_a_settlement_is_retried_on_a_new_stream(node: FakeNode, client: fc.Client, retried: Any, is_unknown: Any) -> None:
-    node.enqueue(b"a")
-    node.script["Settle"] += [LOST, retried]
-    failure = run_one(client, lambda _: None)
-    assert (failure and failure.outcome_unknown) is is_unknown
-    assert node.requests["Open"][1].held == [b"a"]
-
-
-def test_a_job_starts_only_after_its_confirmation(node: FakeNode, client: fc.Client) -> None:
-    node.enqueue(b"expired", confirm_start=True)
-    node.enqueue(b"valid", confirm_start=True)
-    node.script["Settle"].append(error("LEASE_EXPIRED"))
-    seen = []
-    run_one(client, lambda job: seen.append((job.value, node.outcomes(b"valid"))))
-    assert seen == [(b"valid", ["EXTEND"])]
-
-
-def test_a_handler_sees_that_its_lease_is_lost(node: FakeNode, client: fc.Client) -> None:
+@each_api
+def test_on_settled_receives_a_refused_outcome_and_its_exception_ends_the_worker(queue: Scratch, api: Api) -> None:
     def handler(job: fc.Job) -> None:
         assert not job.lease_lost
-        node.pushed.put({"lease_lost": {"delivery_ids": [b"a"]}})
+        queue.revoke()
         wait_for(lambda: job.lease_lost)
+        raise fc.Reject
 
-    node.enqueue(b"a")
-    node.script["Settle"].append(LOST)
-    run_one(client, handler)
-    assert (node.outcomes(b"a"), node.requests["Open"][1].held) == (["ACK", "ACK"], [b"a"])
+    def on_settled(job: fc.Job, error: object) -> None:
+        raise KeyError(type(error))
+
+    queue.send("a")
+    with pytest.raises(KeyError, match="FencedError"):
+        api.run(lambda client: done(client.work(queue.name, handler=handler, on_settled=on_settled)))
+    assert queue.states() == ["delayed"]
 
 
-@pytest.mark.usefixtures("each_node")
-def test_a_late_acknowledgement_is_sent(node: FakeNode, client: fc.Client) -> None:
+def test_a_late_acknowledgement_succeeds(proxy: Proxy, client: fc.Client, queue: Scratch) -> None:
     def handler(job: fc.Job) -> None:
-        node.expired.add(b"a")
-        node.pushed.put({"lease_lost": {"delivery_ids": [b"a"]}})
-        wait_for(lambda: job.lease_lost)
+        with proxy.paused():
+            wait_for(lambda: job.lease_lost and queue.job().state == "retrying")
+        client.list_offsets(queue.name)  # The node first refuses the delayed extension.
 
-    node.enqueue(b"a")
-    failure = run_one(client, handler)
-    assert (node.outcomes(b"a"), failure and failure.reason) == (["ACK"], "LEASE_EXPIRED" if node.is_older else None)
-
-
-def test_all_streams_of_a_worker_share_one_sequence(node: FakeNode, client: fc.Client) -> None:
-    node.partitions = 3
-    with client.receiver("t", group="g"):
-        wait_for(lambda: len(node.requests["Open"]) == 3)
-        node.streams[1].pushed.put(None)
-        wait_for(lambda: len(node.requests["Open"]) == 4)
-    sequences = [one.sequence for one in node.requests["Open"]]
-    assert (sorted(sequences[:3]), sequences[3]) == ([1, 2, 3], 4)
-
-
-def test_the_shutdown_timeout_releases_running_jobs(node: FakeNode, client: fc.Client) -> None:
-    def handler(job: fc.Job) -> None:
+    def on_settled(job: fc.Job, error: fc.FlotillaError | None) -> None:
+        results.append(error)
         worker.stop()
-        wait_for(lambda: job.lease_lost)
 
-    node.enqueue(b"a")
-    worker = client.worker("t", group="g", handler=handler, shutdown_timeout=0)
+    results: list[fc.FlotillaError | None] = []
+    queue.client.configure_queue_group(queue.name, lease=1)
+    queue.send("a")
+    worker = client.worker(queue.name, handler=handler, on_settled=on_settled)
     worker.run()
-    assert node.outcomes(b"a") == ["RELEASE"]
+    assert (results, queue.states()) == ([None], ["finished"])
 
 
-@pytest.mark.parametrize("options", [{"canary": True}, {"filter": "has(key)"}])
-def test_an_option_that_the_node_ignores_is_an_error(node: FakeNode, client: fc.Client, options: Any) -> None:
-    node.enqueue(b"a")
-    with pytest.raises(fc.UnsupportedError):
-        client.work("t", group="g", handler=print, **options)
-    assert node.jobs
-
-
-@pytest.mark.parametrize(
-    ("returned", "expected"), [(fc.Retry(), "RETRY"), (fc.Reject("bad"), "REJECT"), (fc.Release, "RELEASE"), (False, "ACK")]
-)
-def test_a_returned_outcome_counts_as_raised(node: FakeNode, client: fc.Client, returned: object, expected: str) -> None:
-    node.enqueue(b"a")
-    run_one(client, lambda _: returned)
-    assert node.outcomes(b"a") == [expected]
-
-
-@pytest.mark.usefixtures("each_node", "prefetching")
-def test_prefetched_jobs_start_by_priority(node: FakeNode, client: fc.Client) -> None:
+def test_the_shutdown_timeout_releases_running_jobs(client: fc.Client, queue: Scratch) -> None:
     def handler(job: fc.Job) -> None:
-        started.append(job.offset)
-        if len(started) == len(jobs):
-            worker.stop()
+        jobs.append(job)
+        worker.stop()
+        ended.wait()
 
-    started: list[int] = []
-    jobs = [{"delivery_id": bytes([at]), "offset": at, "priority": rank} for at, rank in enumerate([0, 4, 9, 4, 9])]
-    node.jobs.append({"deliveries": jobs})
-    worker = client.worker("t", group="g", handler=handler)
+    jobs: list[fc.Job] = []
+    ended = threading.Event()
+    queue.send("a")
+    worker = client.worker(queue.name, handler=handler, shutdown_timeout=0)
     worker.run()
-    assert started == [2, 4, 1, 3, 0]
+    ended.set()
+    assert (queue.states(), jobs[0].lease_lost) == (["waiting"], True)
 
 
-@pytest.mark.parametrize("failure", [LOST, error("NOT_LEADER", "REFRESH_METADATA"), error("OVERLOADED", "RETRY")])
-def test_an_extension_is_retried(node: FakeNode, client: fc.Client, failure: Any) -> None:
-    node.enqueue(b"a", confirm_start=True)
-    node.script["Settle"].append(failure)
-    assert run_one(client, lambda _: None) is None
-    assert node.outcomes(b"a") == ["EXTEND", "EXTEND", "ACK"]
+@each_api
+def test_consecutive_failures_pause_the_worker(queue: Scratch, api: Api, caplog: pytest.LogCaptureFixture) -> None:
+    queue.send(*"vvv")
+    with working(api, queue, lambda _: fc.Retry(), breaker_failures=2, breaker_pause=3600, breaker_pause_max=3600):
+        wait_for(lambda: caplog.messages and sorted(queue.states()) == ["retrying", "retrying", "waiting"])
+    assert sorted(queue.states()) == ["retrying", "retrying", "waiting"]
 
 
-def test_a_running_worker_does_not_recreate_its_group(node: FakeNode, client: fc.Client) -> None:
-    node.enqueue(b"a")
-    node.script["Settle"].append(LOST)
-    run_one(client, lambda _: None)
-    assert [request.require_group for request in node.requests["Open"][:2]] == [False, True]
+@each_api
+def test_until_empty_waits_for_delayed_jobs(queue: Scratch, api: Api) -> None:
+    queue.send(fc.NewRecord("delayed", delay=0.3))
+    api.run(lambda client: done(client.work(queue.name, handler=lambda _: None, until_empty=True)))
+    assert queue.states() == ["finished"]

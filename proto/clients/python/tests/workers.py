@@ -1,4 +1,4 @@
-"""Runs a worker against the fake node, while the test delivers its jobs."""
+"""Runs a worker in another thread, while the test sends and inspects its jobs."""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -6,16 +6,18 @@ from contextlib import contextmanager
 from typing import Any
 
 from apis import Api, done
-from fake import FakeNode, wait_for
+from programs import wait_for
+from scratch import Scratch
+
+import flotilla_client as fc
 
 
 @contextmanager
-def working(api: Api, handler: Any, **options: Any) -> Iterator[None]:
-    """Runs a worker in another thread."""
+def working(api: Api, queue: Scratch, handler: Any, **options: Any) -> Iterator[None]:
     workers = []
 
     async def body(client: Any) -> None:
-        workers.append(worker := client.worker("t", group="g", handler=handler, **options))
+        workers.append(worker := client.worker(queue.name, handler=handler, **options))
         await done(worker.run())
 
     with ThreadPoolExecutor() as threads:
@@ -29,11 +31,7 @@ def working(api: Api, handler: Any, **options: Any) -> Iterator[None]:
             running.result()
 
 
-def deliver(node: FakeNode, value: bytes, attempt: int = 1) -> None:
-    wait_for(lambda: node.requests["Open"])
-    node.streams[0].deliver(value, delivery_count=attempt)
-
-
-def reason(node: FakeNode, value: bytes) -> str:
-    wait_for(lambda: set(node.outcomes(value)) - {"EXTEND"})
-    return str([one.reason for one in node.requests["Settle"] if one.delivery_id == value][-1])
+def settled(queue: Scratch, offset: int = 0) -> fc.JobStatus:
+    """Waits until a job has succeeded or failed."""
+    wait_for(lambda: queue.job(offset).state not in ("waiting", "running"))
+    return queue.job(offset)
