@@ -26,6 +26,7 @@ mod access;
 mod acls;
 mod archive;
 mod balancer;
+mod capacity;
 mod changes;
 mod compaction;
 mod features;
@@ -36,6 +37,7 @@ mod nodes;
 mod passwords;
 mod quotas;
 mod recovery;
+mod routes;
 mod schemas;
 mod scrub;
 mod traces;
@@ -76,6 +78,7 @@ const PAGE_SIZE: i32 = 1_000;
 #[derive(Clone, Debug)]
 pub struct Admin {
     client: Arc<Inner>,
+    waits_for_capacity: bool,
 }
 
 /// A topic to create.
@@ -214,7 +217,7 @@ fn check_known(sent: &TopicSettings, validated: &TopicDescription) -> Result<()>
 
 impl Admin {
     pub(crate) fn new(client: Arc<Inner>) -> Self {
-        Self { client }
+        Self { client, waits_for_capacity: true }
     }
 
     pub(crate) fn inner(&self) -> &Inner {
@@ -282,11 +285,11 @@ impl Admin {
     ) -> Result<TopicDescription> {
         let request = v1::CreateTopicRequest { topic: Some(new.to_wire(settings)), validate_only };
         let repeat = if validate_only { Repeat::Freely } else { Repeat::WhileNothingHappened };
-        let answer = anywhere(&self.client, repeat, |channel| {
+        let answer = self.call_needing_capacity(repeat, |channel| {
             let request = request.clone();
             async move { admin(channel).create_topic(request).await }
         });
-        let made = answer.await?;
+        let (made, _) = answer.await?;
         self.client.metadata.refresh();
         Ok(TopicDescription::from_wire(made))
     }

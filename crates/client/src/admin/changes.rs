@@ -5,13 +5,13 @@ use super::{
     Admin, NewTopic, TopicDescription, TopicUpdate, acls, log_warnings, merge, quotas, trim_errors,
     trim_request,
 };
-use crate::call::{Repeat, anywhere_with_history};
+use crate::call::Repeat;
 use crate::connection::DECODE_MAX_BYTES;
 use crate::error::{Error, Result};
 use crate::groups::TopicPartition;
 use crate::groups::admin::{Plan, SeekTo, delete_offsets_request, seek_request};
 use crate::queue::admin::{
-    DeletedQueue, QueueChanges, QueueGroup, QueuePolicy, QueueSettings, Schedule, ScheduleSpec,
+    DeletedQueue, QueueChanges, QueueGroup, QueuePolicy, QueueSettings, QueueWarning, Schedule, ScheduleSpec,
 };
 use flotilla_proto::convert::changes::{QUOTA_FIELDS, confirm_to_wire, effect_from_wire};
 use flotilla_proto::v1;
@@ -90,6 +90,8 @@ pub struct Changed {
     pub topic: Option<TopicDescription>,
     /// The created or updated queue.
     pub queue: Option<(QueueGroup, QueueSettings)>,
+    /// The conflicts between the settings of that queue and its topics.
+    pub queue_warnings: Vec<QueueWarning>,
     /// The topics of a deleted queue.
     pub deleted_queue: Option<DeletedQueue>,
     /// The created or updated schedule.
@@ -112,7 +114,7 @@ impl Admin {
         let repeat = if confirm == Confirm::DryRun { Repeat::Freely } else { change.repeat() };
         let request =
             v1::ChangeRequest { change: Some(change.to_wire()?), confirm: confirm_to_wire(confirm) };
-        let call = anywhere_with_history(&self.client, repeat, |channel| {
+        let call = self.call_needing_capacity(repeat, |channel| {
             let request = request.clone();
             async move {
                 ChangesClient::new(channel).max_decoding_message_size(DECODE_MAX_BYTES).change(request).await
@@ -130,7 +132,12 @@ impl Admin {
                 changed.topic = Some(TopicDescription::from_wire(topic)).inspect(log_warnings);
             }
             Some(WireResult::Trimmed(trimmed)) => changed.trim_errors = trim_errors(trimmed, may_be_applied),
-            Some(WireResult::Queue(group)) => changed.queue = Some(QueueGroup::with_settings(group)?),
+            Some(WireResult::Queue(mut group)) => {
+                let warnings = group.warnings.drain(..);
+                changed.queue_warnings =
+                    warnings.map(|wire| QueueWarning { topic: wire.topic, message: wire.message }).collect();
+                changed.queue = Some(QueueGroup::with_settings(group)?);
+            }
             Some(WireResult::DeletedQueue(queue)) => {
                 changed.deleted_queue = Some(DeletedQueue::from_wire(queue));
             }

@@ -53,6 +53,13 @@ impl QueueSettings {
         field.map_or_else(|| self.others.get(name).cloned(), |field| field.text())
     }
 
+    /// Returns the name and the text of every setting that is set.
+    pub fn texts(&self) -> BTreeMap<String, String> {
+        let fields = self.fields().into_iter();
+        let fields = fields.filter_map(|field| Some((field.name().to_owned(), field.text()?)));
+        fields.chain(self.others.clone()).collect()
+    }
+
     fn fields(&self) -> [Setting; 6] {
         [
             Setting::Filter(self.filter.clone()),
@@ -179,6 +186,7 @@ mod tests {
             reported.queue_settings = entry(text);
             let reported = QueueSettings::of_group(&reported);
             assert_eq!(reported.get(name).as_deref(), Some(text));
+            assert_eq!(HashMap::from_iter(reported.texts()), entry(text));
         }
     }
 
