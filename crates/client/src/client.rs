@@ -1,19 +1,18 @@
 //! The entry point: one client per cluster, shared by all its producers, consumers and admins.
 
-use crate::admin::Admin;
+use crate::admin::{Admin, TopicDescription};
 use crate::config::{ConsumerOptions, Options, ProducerOptions};
 use crate::connection::Pool;
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
 use crate::metadata::Metadata;
-use crate::outcomes::Outcomes;
+use crate::outcomes::{Outcomes, SentRecords};
 use crate::producer::Producer;
 use crate::retry::{Backoff, RETRIES};
 use crate::task::Owned;
 use crate::token::Authorization;
 use crate::traces::Tracing;
 use flotilla_tls::ClientTls;
-use flotilla_types::topic::TopicConfig;
 use flotilla_types::{Reason, endpoint};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,11 +39,10 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    /// A topic's settings. Producing must not depend on the control plane, so this returns `None` unless a node
+    /// A topic with its settings. Producing must not depend on the control plane, so this returns `None` unless a node
     /// responds soon.
-    pub(crate) async fn topic_config(&self, topic: &str) -> Option<TopicConfig> {
-        let asked = tokio::time::timeout(LIMIT_WAIT, crate::admin::topic_of(self, topic)).await;
-        Some(asked.ok()?.ok()?.config)
+    pub(crate) async fn describe_topic(self: &Arc<Self>, topic: &str) -> Option<TopicDescription> {
+        tokio::time::timeout(LIMIT_WAIT, Admin::new(Arc::clone(self)).describe_topic(topic)).await.ok()?.ok()
     }
 }
 
@@ -73,7 +71,8 @@ impl Client {
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
     ) -> Result<Self> {
-        Self::open(endpoints.into_iter().map(Into::into).collect(), options, false).await
+        Self::open(endpoints.into_iter().map(Into::into).collect(), options.call_timeout, options, false)
+            .await
     }
 
     /// Like [`Client::connect`], but uses only the given endpoints. Their nodes forward records to and from the partition
@@ -83,10 +82,16 @@ impl Client {
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
     ) -> Result<Self> {
-        Self::open(endpoints.into_iter().map(Into::into).collect(), options, true).await
+        Self::open(endpoints.into_iter().map(Into::into).collect(), options.call_timeout, options, true).await
     }
 
-    async fn open(endpoints: Vec<String>, options: Options, forwarding: bool) -> Result<Self> {
+    /// Like [`Client::connect`] or [`Client::connect_with_forwarding`], but gives up after `timeout`.
+    pub async fn open(
+        endpoints: Vec<String>,
+        timeout: Duration,
+        options: Options,
+        forwarding: bool,
+    ) -> Result<Self> {
         let mut files = options.tls.clone();
         let mut seeds = Vec::new();
         for typed in endpoints {
@@ -111,7 +116,7 @@ impl Client {
         );
         let metadata = Arc::new(Metadata::new(seeds.clone(), Arc::clone(&pool), options.clone()));
         let mut backoff = Backoff::default();
-        let mut last = pool.timed_out(&seeds[0], options.call_timeout);
+        let mut last = pool.timed_out(&seeds[0], timeout);
         let asked = async {
             while let Err(error) = metadata.ask().await {
                 if error.is_wrong_port() {
@@ -131,7 +136,7 @@ impl Client {
             }
             Ok(())
         };
-        match tokio::time::timeout(options.call_timeout, asked).await {
+        match tokio::time::timeout(timeout, asked).await {
             Ok(asked) => asked?,
             Err(_) if last.is_unreachable() => {
                 return Err(last.context(format!("cannot reach any of {}", seeds.join(", "))));
@@ -151,6 +156,16 @@ impl Client {
     /// Returns the cluster ID.
     pub fn cluster_id(&self) -> String {
         self.inner.pool.cluster.id().unwrap_or_default().to_owned()
+    }
+
+    /// Returns a topic's partition count from the routing metadata. It waits briefly for a topic that is new.
+    pub async fn partition_count(&self, topic: &str) -> Result<u32> {
+        Ok(self.inner.metadata.topic(topic).await?.partitions.len() as u32)
+    }
+
+    /// Returns the records that this client's producers send outside transactions.
+    pub fn sent_records(&self) -> SentRecords {
+        SentRecords(Arc::clone(&self.inner.outcomes))
     }
 
     /// Creates a producer with its own buffer and streams. One producer per process is usually enough.

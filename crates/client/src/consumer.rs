@@ -94,6 +94,7 @@ pub struct Consumer {
     next_order: u64,
     trail: Option<Arc<Trail>>,
     in_group: bool,
+    repeats_errors: bool,
     filter: Arc<Mutex<Option<Filter>>>,
     /// The lowest truncation of each partition that the application has not taken.
     truncations: BTreeMap<(TopicName, PartitionId), Truncation>,
@@ -150,6 +151,7 @@ impl Consumer {
             next_order: 0,
             trail,
             in_group,
+            repeats_errors: false,
             filter: Arc::default(),
             truncations: BTreeMap::new(),
         }
@@ -294,13 +296,15 @@ impl Consumer {
     /// Like [`Self::poll`], but also returns when a position advances over filtered or aborted records. The result is then
     /// empty. It is `None` if `timeout` expires first. This method is cancel safe.
     pub async fn poll_progress(&mut self, timeout: Duration) -> Result<Option<Vec<ConsumedRecord>>> {
-        let Ok(step) = tokio::time::timeout(timeout, self.poll_step(usize::MAX)).await else {
-            return Ok(None);
-        };
-        Ok(Some(match step? {
+        tokio::time::timeout(timeout, self.step(usize::MAX)).await.ok().transpose()
+    }
+
+    /// Like [`Self::poll_progress`], with at most `most` records and without a timeout.
+    pub async fn step(&mut self, most: usize) -> Result<Vec<ConsumedRecord>> {
+        Ok(match self.poll_step(most).await? {
             PollStep::Records(records) => records,
             PollStep::Past(..) | PollStep::Truncated(..) => Vec::new(),
-        }))
+        })
     }
 
     /// Whether every partition that is not paused has been read to its end, or has an [error](Self::trouble).
@@ -327,6 +331,13 @@ impl Consumer {
     /// The next record has this offset, or a higher one after a gap.
     pub fn position(&self, topic: &str, partition: PartitionId) -> Option<Offset> {
         self.partitions.get(&key(topic, partition).ok()?)?.position()
+    }
+
+    /// Returns the known [positions](Self::position) of all assigned partitions, in no particular order.
+    pub fn positions(&self) -> impl Iterator<Item = (&TopicName, PartitionId, Offset)> {
+        self.partitions
+            .iter()
+            .filter_map(|((topic, partition), assigned)| Some((topic, *partition, assigned.position()?)))
     }
 
     /// The leader epoch in which the position was reached.
@@ -439,6 +450,29 @@ impl Consumer {
         }
     }
 
+    /// Returns the prefetched records that follow the last returned one in its partition.
+    pub fn buffered(&self) -> &[ConsumedRecord] {
+        self.current.as_ref().map_or(&[], |(_, _, rest, _)| rest.as_slice())
+    }
+
+    /// The leader epoch for positions among the [buffered](Self::buffered) records.
+    pub(crate) fn buffered_epoch(&self) -> Option<Term> {
+        self.current.as_ref()?.3.epoch
+    }
+
+    /// A faster [`Self::next`], which returns the first of several [buffered](Self::buffered) records.
+    pub fn try_next(&mut self) -> Option<ConsumedRecord> {
+        let (topic, partition, rest, chunk) = self.current.as_mut().filter(|current| current.2.len() > 1)?;
+        let (key, epoch, record) = ((topic.clone(), *partition), chunk.epoch, rest.next()?);
+        self.advance(&key, record.offset.next(), epoch);
+        Some(record)
+    }
+
+    /// Fetches a partition again after each error instead of stopping it, so that the error recurs until the next seek.
+    pub fn repeat_errors(&mut self) {
+        self.repeats_errors = true;
+    }
+
     /// Returns the records as a stream. An error item applies to one partition, and the others continue.
     pub fn records(&mut self) -> impl Stream<Item = Result<ConsumedRecord>> + '_ {
         futures::stream::unfold(self, |consumer| async move { Some((consumer.next().await, consumer)) })
@@ -460,7 +494,13 @@ impl Consumer {
             let key = (arrival.topic, arrival.partition);
             let wanted = self.partitions.get_mut(&key).filter(|p| p.orders.borrow().number == arrival.order);
             if let Some(assigned) = wanted {
-                let chunk = arrival.outcome?;
+                let chunk = match arrival.outcome {
+                    Err(error) if self.repeats_errors => {
+                        self.order(key.0.as_str(), key.1, |_, _| {})?;
+                        return Err(error.with("topic", &key.0).with("partition", key.1));
+                    }
+                    outcome => outcome?,
+                };
                 assigned.compacted_end = assigned.compacted_end.max(chunk.compacted_end);
                 if let Some(truncation) = &chunk.truncation {
                     let known = self.truncations.entry(key.clone()).or_insert_with(|| truncation.clone());

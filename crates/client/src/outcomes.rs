@@ -69,6 +69,12 @@ impl BatchOutcome {
         is_first
     }
 
+    /// Waits for a record's outcome, and returns its failure if the application has not received it before.
+    pub(crate) async fn unseen_failure(&self, index: u32) -> Option<Error> {
+        let stored = self.later.clone().await.map_or_else(|_| Err(dropped()), |batch| batch.record(index));
+        stored.err().filter(|_| self.observe(index))
+    }
+
     /// `None` while the batch is pending. An error comes with the number of failures.
     fn result(&self) -> Option<Result<(), (Error, usize)>> {
         let count = if self.is_atomic { 1 } else { self.count.load(Ordering::Acquire) as usize };
@@ -106,6 +112,29 @@ impl Failure {
     fn seen_at(&self) -> Option<u64> {
         let seen = self.batch.outcome.seen.lock();
         (seen.is_reported || seen.records.len() >= self.records).then_some(seen.at)
+    }
+}
+
+/// The records of all producers of a client, including dropped ones. It does not keep the client connected.
+#[derive(Clone, Debug)]
+pub struct SentRecords(pub(crate) Arc<Outcomes>);
+
+impl SentRecords {
+    /// Waits until the records that were sent so far are stored or have failed.
+    pub async fn drain(&self) {
+        for batch in self.0.pending() {
+            drop(batch.outcome.later.clone().await);
+        }
+    }
+
+    /// Returns the first failure that no delivery, flush or commit has returned.
+    pub fn unseen_failure(&self) -> Option<Error> {
+        self.0.unseen(|_| true)
+    }
+
+    /// Like [`Self::unseen_failure`], but marks all failures as seen.
+    pub fn report(&self) -> Result<()> {
+        self.0.report(|_| true)
     }
 }
 
@@ -163,6 +192,15 @@ impl Outcomes {
         let mut state = self.0.lock();
         state.collect();
         state.pending.clone()
+    }
+
+    /// The first failure of the selected producers that the application has not seen.
+    pub(crate) fn unseen(&self, is_selected: impl Fn(u64) -> bool) -> Option<Error> {
+        let mut state = self.0.lock();
+        state.collect();
+        let is_unseen =
+            |failure: &&Failure| is_selected(failure.batch.producer) && failure.seen_at().is_none();
+        state.failures.iter().find(is_unseen).map(|failure| failure.error.clone())
     }
 
     /// Marks the selected failures as seen, and returns the first that had not been.

@@ -623,8 +623,15 @@ impl Pipeline {
         self.shared.client.tracing.sent(trace, &sending);
     }
 
+    fn log_failure(&self, error: &Error) {
+        if self.scope.is_none() {
+            tracing::debug!(target: crate::FAILED_SENDS, "failed to produce to {}/{}: {error}", self.topic, self.partition);
+        }
+    }
+
     /// A batch that never left ends.
     fn end_unsent(&self, mut batch: PendingBatch, error: Error) {
+        self.log_failure(&error);
         if let Some(trace) = batch.trace.take() {
             self.over(*trace, batch.since, batch.count, None, Err(&error));
         }

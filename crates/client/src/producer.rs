@@ -23,12 +23,14 @@ mod warning;
 
 pub use warning::{Warning, WarningKind};
 
+use crate::admin::TopicDescription;
 use crate::batcher::{Bounds, JoinTrace, SettledLater};
 use crate::client::Inner;
 use crate::config::ProducerOptions;
 use crate::error::{Error, Result};
 use crate::identity::Identities;
 use crate::outcomes::{self, BatchOutcome, SentBatch};
+use crate::partitioner::Partitioner;
 use crate::pipeline::{PartitionQueue, Pipeline};
 use crate::produce_stream::ProduceStreams;
 use crate::record::{Encodable, InvalidRecord, ProducerRecord, Record};
@@ -37,9 +39,10 @@ use crate::task::Group;
 use crate::traces::{BatchParent, SendTrace};
 use crate::transactions::Scope;
 pub(crate) use buffer::TopicBuffer;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::{KeyHash, TopicConfig};
 use flotilla_types::trace::{TraceContext, TraceId};
 use flotilla_types::{Monotonic, Offset, PartitionId, Reason, TimestampMs, TopicName, limits};
+use futures::FutureExt;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
@@ -50,6 +53,9 @@ use std::task::{Context, Poll};
 use tokio::sync::{Notify, OnceCell, Semaphore};
 use warning::{Destination, Warnings};
 
+/// The target of the `tracing` events, at the level `DEBUG`, that report the failed batches outside transactions.
+pub const FAILED_SENDS: &str = "flotilla_client::failed_sends";
+
 /// Sends records to topics. Created by [`crate::Client::producer`]. Share it by reference or in an `Arc`.
 #[derive(Debug)]
 pub struct Producer {
@@ -58,7 +64,7 @@ pub struct Producer {
     shared: Arc<Shared>,
     topics: RwLock<HashMap<TopicName, Arc<Topic>>>,
     /// The settings of topics that are being added to `topics`. Concurrent first sends share one request.
-    loading: Mutex<HashMap<TopicName, Arc<OnceCell<Option<TopicConfig>>>>>,
+    loading: Mutex<HashMap<TopicName, Arc<OnceCell<Option<TopicDescription>>>>>,
     pipelines: Group,
     closed: AtomicBool,
     /// The open transaction, if this producer sends in transactions.
@@ -115,8 +121,11 @@ struct Topic {
     name: TopicName,
     /// The size at which batches are closed. Pipelines lower it when the topic's limit was lowered.
     batch_bytes: Arc<AtomicUsize>,
+    /// The size limit of a batch when the first record was sent.
+    batch_limit: usize,
     /// The last known size limit of a record. A larger record causes a lookup.
     record_bytes: AtomicUsize,
+    partitioner: Partitioner,
     buffer: Arc<TopicBuffer>,
     queues: Mutex<HashMap<PartitionId, Arc<PartitionQueue>>>,
     /// Where records without key go, as long as their batch is gathering.
@@ -172,6 +181,22 @@ impl Delivery {
     /// Returns the trace context that is propagated with the record, if it was sampled.
     pub fn context(&self) -> Option<TraceContext> {
         self.context
+    }
+
+    /// Returns the record's position in its batch. The records of a batch complete together.
+    pub fn index(&self) -> u32 {
+        self.index
+    }
+
+    /// Returns whether the record was stored, or `None` while it is pending. A failure does not count as seen.
+    pub fn is_stored(&self) -> Option<bool> {
+        let settled = self.later.peek().cloned().or_else(|| self.later.clone().now_or_never())?;
+        Some(settled.is_ok_and(|settled| settled.record(self.index).is_ok()))
+    }
+
+    /// Waits for the outcome, and returns a failure unless a delivery has returned it before.
+    pub async fn unseen_failure(self) -> Option<Error> {
+        self.batch.unseen_failure(self.index).await
     }
 }
 
@@ -270,7 +295,7 @@ impl Producer {
     }
 
     /// Declares that its records are jobs. A topic without a queue group then gets the one of its name, as from its first
-    /// worker, so that retention keeps them.
+    /// worker, so that retention keeps them. Keys follow the `partitioner` of their topic.
     #[must_use]
     pub fn for_jobs(self) -> Self {
         self.shared.sends_jobs.store(true, Ordering::Relaxed);
@@ -309,13 +334,13 @@ impl Producer {
         let topic = self.topic(topic).await?;
         let limit = self.require_record_limit(&topic, record.content_bytes()).await?;
         record.keep_within(limit);
+        record.fit_optional_headers(topic.batch_limit);
         let count = self.partition_count(&topic, partition)?;
         self.check(&topic, &record, count, partition.is_some());
         let held = record.max_len();
         self.reserve(&topic, held).await?;
-        let partition = partition.or_else(|| {
-            record.routing_key().map(|key| self.shared.options.partitioner.partition_for(key, count))
-        });
+        let partition =
+            partition.or_else(|| record.routing_key().map(|key| topic.partitioner.partition_for(key, count)));
         let now = self.shared.client.options.clock.monotonic();
         let (partition, queue) = match partition {
             Some(partition) => (partition, self.queue(&topic, partition)),
@@ -379,8 +404,12 @@ impl Producer {
         let is_count_valid = (1..=limits::BATCH_MAX_RECORDS as usize).contains(&records.len());
         if bytes > limit || !is_count_valid {
             // The topic may allow more, and an error must name its limit.
-            limit =
-                limit.max(batch_limit(self.shared.client.topic_config(topic.name.as_str()).await.as_ref()));
+            let current = self.shared.client.describe_topic(topic.name.as_str()).await;
+            limit = limit.max(batch_limit(current.as_ref().map(|current| &current.topic.config)));
+        }
+        while records.iter().map(Encodable::max_len).sum::<usize>() > limit
+            && records.iter_mut().map(Encodable::drop_optional_headers).filter(|dropped| *dropped).count() > 0
+        {
         }
         if bytes > limit {
             records.iter_mut().for_each(Encodable::without_room); // a batch is not refused for its traces
@@ -424,7 +453,7 @@ impl Producer {
     }
 
     /// Like [`Self::flush`], but leaves the failures to their deliveries.
-    pub(crate) async fn drain(&self) {
+    pub async fn drain(&self) {
         let last = self.shared.next_batch.load(Ordering::Relaxed);
         self.each_queue(|queue| queue.batcher.lock().flush(last));
         loop {
@@ -436,6 +465,26 @@ impl Producer {
             }
             ended.await;
         }
+    }
+
+    /// Returns the failure that [`Self::flush`] would return for the completed records, without marking it as seen.
+    pub fn unseen_failure(&self) -> Option<Error> {
+        self.shared.client.outcomes.unseen(|producer| producer == self.key)
+    }
+
+    /// Stops sending, as dropping the producer does. The pending records fail with an unknown outcome.
+    pub async fn abort(&self) {
+        self.closed.store(true, Ordering::Release);
+        self.pipelines.stop();
+        self.pipelines.join().await;
+        self.each_queue(|queue| {
+            let mut batcher = queue.batcher.lock();
+            batcher.closed = true;
+            batcher.take_all();
+        });
+        self.shared.buffer.close();
+        self.shared.unsettled.lock().clear();
+        self.shared.batch_ended.notify_waiters();
     }
 
     /// Another name for [`Self::flush`].
@@ -491,14 +540,19 @@ impl Producer {
 
     fn measure(&self, record: impl Into<ProducerRecord>) -> Result<Encodable> {
         let client = &self.shared.client;
-        Encodable::new(record, client.options.clock.wall(), client.tracing.is_on()).map_err(|error| {
+        let measured = Encodable::new(record, client.options.clock.wall(), client.tracing.is_on());
+        let mut record = measured.map_err(|error| {
             // The reasons with which a node rejects the same records.
             let reason = match error {
                 InvalidRecord::TooLarge { .. } => Reason::BatchTooLarge,
                 InvalidRecord::TooManyHeaders { .. } => Reason::InvalidArgument,
             };
             Error::fatal(reason, error.to_string())
-        })
+        })?;
+        if client.tracing.relays {
+            record.without_room();
+        }
+        Ok(record)
     }
 
     /// Returns the topic's size limit of a record, or fails if it is below `bytes`.
@@ -544,11 +598,16 @@ impl Producer {
         let checked = TopicName::new(name).map_err(|error| Error::invalid(error.to_string()))?;
         self.shared.client.metadata.topic(name).await?;
         let loading = Arc::clone(self.loading.lock().entry(checked.clone()).or_default());
-        let config = loading.get_or_init(|| self.shared.client.topic_config(name)).await.as_ref();
+        let described = loading.get_or_init(|| self.shared.client.describe_topic(name)).await.as_ref();
+        let config = described.map(|described| &described.topic.config);
+        let is_crc32 = self.shared.sends_jobs.load(Ordering::Relaxed)
+            && described.is_some_and(|described| described.settings.partitioner == Some(KeyHash::Crc32));
         let limit = batch_limit(config);
         let made = Topic {
             name: checked.clone(),
             batch_bytes: Arc::new(AtomicUsize::new(self.shared.options.batch_bytes.min(limit))),
+            batch_limit: limit,
+            partitioner: if is_crc32 { Partitioner::Crc32 } else { self.shared.options.partitioner },
             record_bytes: AtomicUsize::new(record_limit(config)),
             buffer: Arc::new(TopicBuffer::new(self.shared.buffer.clone(), self.shared.options.buffer_bytes)),
             queues: Mutex::new(HashMap::new()),

@@ -150,7 +150,13 @@ impl TimedRecord {
 
     /// See [`Record::schema_id`].
     pub fn schema_id(self, id: impl Into<Option<i32>>) -> ProducerRecord {
-        ProducerRecord { timed: self, schema_id: id.into(), delay: None, expire_after: None }
+        ProducerRecord {
+            timed: self,
+            schema_id: id.into(),
+            delay: None,
+            expire_after: None,
+            optional_headers: Vec::new(),
+        }
     }
 }
 
@@ -172,6 +178,9 @@ pub struct ProducerRecord {
     pub delay: Option<Duration>,
     /// See [`ProducerRecord::expire_after`].
     pub expire_after: Option<Duration>,
+    /// Groups of further headers, such as those of a trace, the most important first. A group is omitted if it would
+    /// push the record or its atomic batch over a limit.
+    pub optional_headers: Vec<Vec<Header>>,
 }
 
 impl ProducerRecord {
@@ -297,6 +306,7 @@ pub(crate) struct Encodable {
     given: Given,
     /// Bytes that the headers of its trace may take; 0 = it gets none.
     room: usize,
+    optional_headers: Vec<Vec<Header>>,
 }
 
 /// Why a record cannot be sent to any cluster.
@@ -313,6 +323,8 @@ pub(crate) enum InvalidRecord {
 
 /// A timestamp delta may take this many bytes more than the zero it was measured with.
 const DELTA_MAX_BYTES: usize = 11;
+/// The tags and lengths of a header below 2 MiB.
+const HEADER_OVERHEAD_MAX: usize = 12;
 /// What a `traceparent` takes among the headers: its name, 55 characters, and four bytes before them.
 const TRACEPARENT_BYTES: usize = 2 + 2 + TRACEPARENT.len() + 2 + 55;
 
@@ -329,12 +341,13 @@ impl Encodable {
             schema_id,
             delay,
             expire_after,
+            optional_headers,
         } = record.into();
         let [delay_ms, expire_after_ms] = [delay, expire_after]
             .map(|time| time.map(|time| i64::try_from(time.as_millis()).unwrap_or(i64::MAX)));
         // Nodes of version 0.4 read only the times.
         let after = |ms: i64| now.saturating_add(ms);
-        let given = if traced { Given::of(&record) } else { Given::Nothing };
+        let given = if traced { Given::of(&record, &optional_headers) } else { Given::Nothing };
         let has_place = record.headers.len() < limits::RECORD_MAX_HEADERS;
         let room = if traced && has_place && given.takes_header() { TRACEPARENT_BYTES } else { 0 };
         if record.headers.len() > limits::RECORD_MAX_HEADERS {
@@ -358,7 +371,30 @@ impl Encodable {
             return Err(InvalidRecord::TooLarge { bytes });
         }
         let (len, timestamp) = (wire.encoded_len(), record.timestamp.unwrap_or(now));
-        Ok(Self { wire, len, content_bytes: bytes, timestamp, schema_id, given, room })
+        let mut record =
+            Self { wire, len, content_bytes: bytes, timestamp, schema_id, given, room, optional_headers };
+        while record.exceeds_with_optional_headers() && record.drop_optional_headers() {}
+        Ok(record)
+    }
+
+    /// Whether the record has too many headers, or exceeds the size that every topic accepts.
+    fn exceeds_with_optional_headers(&self) -> bool {
+        let optional = || self.optional_headers.iter().flatten();
+        let bytes: usize = optional().map(|header| header.key.len() + header.value.len()).sum();
+        self.wire.headers.len() + optional().count() + usize::from(self.room > 0) > limits::RECORD_MAX_HEADERS
+            || self.content_bytes + self.room + bytes > limits::RECORD_MAX_BYTES
+    }
+
+    /// Omits the optional headers with which the record would not fit into a batch of this size.
+    pub(crate) fn fit_optional_headers(&mut self, batch_bytes: usize) {
+        while !self.optional_headers.is_empty() && self.max_len() > batch_bytes {
+            self.drop_optional_headers();
+        }
+    }
+
+    /// Omits the last group of optional headers. Returns whether there was one.
+    pub(crate) fn drop_optional_headers(&mut self) -> bool {
+        self.optional_headers.pop().is_some()
     }
 
     pub(crate) fn content_bytes(&self) -> usize {
@@ -405,7 +441,9 @@ impl Encodable {
 
     /// The most bytes it takes in a body: itself, its tag and its length.
     pub(crate) fn max_len(&self) -> usize {
-        let most = self.len + self.room + DELTA_MAX_BYTES;
+        let optional = self.optional_headers.iter().flatten();
+        let optional: usize = optional.map(|it| it.key.len() + it.value.len() + HEADER_OVERHEAD_MAX).sum();
+        let most = self.len + self.room + optional + DELTA_MAX_BYTES;
         most + 1 + prost::length_delimiter_len(most)
     }
 
@@ -435,6 +473,9 @@ impl Encodable {
     /// Appends it to a body whose batch has this base timestamp.
     pub(crate) fn put(mut self, body: &mut BytesMut, base: TimestampMs) {
         self.wire.timestamp_delta = self.timestamp.wrapping_sub(base);
+        for Header { key, value } in self.optional_headers.into_iter().flatten() {
+            self.wire.headers.push(v1::Header { key, value });
+        }
         body.put_u8(RECORDS_TAG);
         self.wire.encode_length_delimited(body).expect("a BytesMut grows");
     }

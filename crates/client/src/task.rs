@@ -46,6 +46,11 @@ impl Group {
         tasks.spawn(task);
     }
 
+    /// Stops all at their next pause.
+    pub(crate) fn stop(&self) {
+        self.0.lock().abort_all();
+    }
+
     /// Waits until all have ended by themselves.
     pub(crate) async fn join(&self) {
         let mut tasks = std::mem::take(&mut *self.0.lock());

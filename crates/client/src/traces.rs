@@ -51,6 +51,15 @@ pub type Fate = SpanCounts;
 /// Events that one span has at most; of a batch that is refused for minutes the first ones say enough.
 const EVENTS_MAX: usize = 32;
 
+tokio::task_local! {
+    static CALLER: TraceContext;
+}
+
+/// Makes the calls in `future` part of a trace, if the client has [`Traces::relayed`].
+pub fn within<F: Future>(context: TraceContext, future: F) -> impl Future<Output = F::Output> {
+    CALLER.scope(context, future)
+}
+
 /// What makes a client's spans. Clones are the same.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tracing {
@@ -58,12 +67,14 @@ pub(crate) struct Tracing {
     ratio: f64,
     per_record: bool,
     client_id: Option<Arc<str>>,
+    /// See [`Traces::relayed`].
+    pub(crate) relays: bool,
 }
 
 impl Tracing {
     /// As the options say.
     pub(crate) fn new(options: &Options) -> Result<Self> {
-        let Traces { sink, ratio, per_record, client_id } = &options.traces;
+        let Traces { sink, ratio, per_record, client_id, relays } = &options.traces;
         if !(0.0..=1.0).contains(ratio) {
             return Err(Error::invalid(format!("trace ratio {ratio} is out of range, expected 0 to 1")));
         }
@@ -71,7 +82,7 @@ impl Tracing {
             Tracer::new(Arc::clone(sink), Arc::clone(&options.clock), Arc::clone(&options.random))
         });
         let client_id = client_id.as_deref().map(Arc::from);
-        Ok(Self { tracer, ratio: *ratio, per_record: *per_record, client_id })
+        Ok(Self { tracer, ratio: *ratio, per_record: *per_record, client_id, relays: *relays })
     }
 
     /// Whether anything is recorded at all.
@@ -81,7 +92,16 @@ impl Tracing {
 
     /// A child of what is sampled, nothing of what is not, and by chance where there is no parent.
     fn begin(&self, parent: Option<TraceContext>) -> Option<SpanIds> {
+        if self.relays {
+            let parent = parent.or_else(|| CALLER.try_with(|caller| *caller).ok()).filter(|it| it.sampled);
+            return parent.map(|context| SpanIds { context, parent: Some(context.span) });
+        }
         self.tracer.begin(parent, self.ratio).map(|Begun { place, .. }| place)
+    }
+
+    /// The context of [`within`], for a call that has no span of its own.
+    pub(crate) fn relayed(&self) -> Option<Arc<Stamp>> {
+        self.relays.then(|| self.begin(None))?.map(|place| Stamp::new(place.context))
     }
 
     /// A span with what all of them say.

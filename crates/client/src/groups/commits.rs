@@ -203,7 +203,8 @@ async fn attempt(
     };
     let places = || picked.iter().map(|pending| (&pending.key, pending.offset));
     let around = shared.trail.as_ref().and_then(|trail| trail.commit(None, places()));
-    let stamp = around.as_ref().map(|around| &around.stamp);
+    let relayed = shared.client.tracing.relayed();
+    let stamp = around.as_ref().map(|around| &around.stamp).or(relayed.as_ref());
     let answer = shared.coordinator.commit(&request, ATTEMPT_TIMEOUT.min(left), stamp).await;
     let answer = match &shared.trail {
         Some(trail) => trail.committed(around, places().map(|(key, _)| key), answer, |answer| &answer.errors),

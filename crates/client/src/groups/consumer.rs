@@ -190,6 +190,38 @@ impl GroupConsumer {
         }
     }
 
+    /// See [`Consumer::buffered`].
+    pub fn buffered(&self) -> &[ConsumedRecord] {
+        self.reader.buffered()
+    }
+
+    /// A faster [`Self::next`], which returns the first of several [buffered](Self::buffered) records, unless the
+    /// assignment has changed. After `None`, call `next`.
+    pub fn try_next(&mut self) -> Option<ConsumedRecord> {
+        let [first, _, ..] = self.reader.buffered() else { return None };
+        let (shared, key) = (&self.handle.shared, (first.topic.clone(), first.partition));
+        let (number, now) = (self.reading.get(&key)?.number, shared.clock().monotonic());
+        let epoch = self.reader.buffered_epoch().unwrap_or(first.leader_epoch);
+        let is_given = shared.look(|inside| {
+            let is_current = self.version == Some(inside.subscriptions.version())
+                && inside.filter.current == self.applied_filter
+                && inside.member.may_read()
+                && !inside.is_over(now);
+            is_current && {
+                shared.barrier.confirm();
+                inside.polled_at = now;
+                inside.subscriptions.all_processed();
+                inside.subscriptions.hand_out(&key, number, first.offset.next(), epoch)
+            }
+        });
+        is_given.then(|| self.reader.try_next())?
+    }
+
+    /// See [`Consumer::repeat_errors`].
+    pub fn repeat_errors(&mut self) {
+        self.reader.repeat_errors();
+    }
+
     /// Returns the records as a stream. Requesting the next item marks the previous one as processed. With
     /// adapters that read ahead (`buffered`, `chunks`), disable auto-commit and commit offsets manually.
     pub fn records(&mut self) -> impl Stream<Item = Result<ConsumedRecord>> + '_ {
@@ -376,7 +408,6 @@ impl GroupConsumer {
     /// delivered again, or the partitions may stay idle until the session expires.
     pub async fn close(self) -> Result<()> {
         let shared = &self.handle.shared;
-        let leave = if shared.options.instance_id.is_some() { Leave::Temporarily } else { Leave::Forever };
         if shared.options.auto_commit.is_some()
             && shared.look(|inside| inside.subscriptions.has_outstanding())
         {
@@ -385,7 +416,13 @@ impl GroupConsumer {
                 "the records of the last poll will be delivered again; call mark_processed before close if they are processed"
             );
         }
-        self.end(leave).await
+        self.close_quietly().await
+    }
+
+    /// Like [`Self::close`], without a warning about the records of the last poll.
+    pub async fn close_quietly(self) -> Result<()> {
+        let is_static = self.handle.shared.options.instance_id.is_some();
+        self.end(if is_static { Leave::Temporarily } else { Leave::Forever }).await
     }
 
     /// Like [`Self::close`], but leaves the group permanently, even as a static member.

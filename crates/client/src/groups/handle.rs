@@ -3,7 +3,7 @@
 
 use super::commits::{self, Trigger};
 use super::event::TopicPartition;
-use super::member::{State, Subscription};
+use super::member::{Member, State, Subscription};
 use super::shared::{Shared, named};
 use super::subscription_state::{Key, Pending};
 use crate::consumer::Position;
@@ -104,6 +104,29 @@ impl GroupHandle {
         let within = self.shared.options.commit_timeout;
         let pick = super::subscription_state::SubscriptionState::handed;
         commits::store(&self.shared, Trigger::Application, pick, within).await.map(drop)
+    }
+
+    /// Like [`Self::commit`], without the records that are not marked as processed.
+    pub async fn commit_processed(&self) -> Result<()> {
+        let pick =
+            |subscriptions: &super::subscription_state::SubscriptionState| subscriptions.processed(|_| true);
+        commits::store(&self.shared, Trigger::Application, pick, self.shared.options.commit_timeout)
+            .await
+            .map(drop)
+    }
+
+    /// Waits for the records that the client's producers have sent, as a commit does. Fails with the failure of one that
+    /// has suspended auto-commit.
+    pub async fn results_stored(&self) -> Result<()> {
+        self.shared.barrier.wait(self.assignment().into_iter().map(|held| held.topic).collect()).await;
+        self.shared.barrier.check()
+    }
+
+    /// Waits until the member has joined the group, or fails with the error that has stopped it.
+    pub async fn joined(&self) -> Result<()> {
+        let outcome =
+            |member: &Member| member.fatal().cloned().map(Err).or(member.is_joined().then_some(Ok(())));
+        self.shared.until(|inside| outcome(&inside.member)).await
     }
 
     /// Commits the given offsets and waits for the commit to complete. An offset at or below the committed

@@ -53,7 +53,7 @@ pub(crate) struct Inside {
 
 impl Inside {
     /// Whether others may have this member's partitions by now.
-    fn is_over(&self, now: Monotonic) -> bool {
+    pub(crate) fn is_over(&self, now: Monotonic) -> bool {
         self.member.is_joined() && self.session_ends.is_some_and(|ends| now >= ends)
     }
 

@@ -244,7 +244,7 @@ impl SubscriptionState {
     /// The application polls, so it is done with what it has. True if a revocation waits for that.
     pub(crate) fn all_processed(&mut self) -> bool {
         let mut awaited = false;
-        for key in std::mem::take(&mut self.outstanding) {
+        for key in self.outstanding.drain(..) {
             if let Some(held) = self.held.get_mut(&key)
                 && held.handed.is_some()
             {

@@ -1,6 +1,6 @@
 //! Collects the records that a queue handler sends, so that its acknowledgement can wait for them.
 
-use super::{BatchOutcome, PRUNE_MIN, dropped};
+use super::{BatchOutcome, PRUNE_MIN};
 use crate::error::Error;
 use std::cell::RefCell;
 use std::future::Future;
@@ -39,12 +39,7 @@ pub(crate) async fn run<E: From<Error>>(handler: impl Future<Output = Result<(),
     let sends = SENDS.scope(RefCell::default(), handled).await?;
     let mut first = None;
     for (batch, index) in sends.records {
-        let stored = batch.later.clone().await.map_or_else(|_| Err(dropped()), |batch| batch.record(index));
-        if let Err(error) = stored
-            && batch.observe(index)
-        {
-            first.get_or_insert(error);
-        }
+        first = first.or(batch.unseen_failure(index).await);
     }
     first.map_or(Ok(()), |error| Err(error.context("failed to send a record").into()))
 }

@@ -210,6 +210,9 @@ impl Pipeline {
 
     /// Reports the outcome of a batch or of a part.
     pub(super) fn complete(&self, sent: Sent, outcome: Result<Stored>) {
+        if let Err(error) = &outcome {
+            self.log_failure(error);
+        }
         match sent.completion {
             Completion::Whole(done) => {
                 let _ = done.send(Settled::All(outcome));

@@ -52,6 +52,19 @@ impl QueueBuilder {
         self
     }
 
+    /// Requests records only during [`QueueHandle::receive_batch`](super::QueueHandle::receive_batch), regardless of the
+    /// concurrency and the prefetch limit.
+    pub fn on_demand(mut self) -> Self {
+        self.view.is_on_demand = true;
+        self
+    }
+
+    /// Whether leases are extended until their records are settled. Default true.
+    pub fn auto_extend(mut self, is_enabled: bool) -> Self {
+        self.view.extends_manually = !is_enabled;
+        self
+    }
+
     /// Replaces all options.
     pub fn options(mut self, options: QueueOptions) -> Self {
         self.options = options;

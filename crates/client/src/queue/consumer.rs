@@ -52,7 +52,7 @@ impl QueueConsumer {
         handler_timeout: Option<Duration>,
         view: GroupView,
     ) -> Self {
-        let shared = Arc::new(Shared::new(client, group, options, view));
+        let shared = Arc::new(Shared::new(client, group, topics.clone(), options, view));
         // The first partition represents a topic until its metadata arrives.
         for topic in &topics {
             shared.set_idle(&(topic.clone(), PartitionId(0)), false);
@@ -72,12 +72,8 @@ impl QueueConsumer {
     ///
     /// An error means that one topic or partition is no longer consumed. The others continue.
     pub async fn receive(&mut self) -> Result<LeasedRecord> {
-        self.next_record(Mode::Manual).await
-    }
-
-    pub(super) async fn next_record(&self, mode: Mode) -> Result<LeasedRecord> {
         loop {
-            if let Some(record) = self.begun(1, mode).await?.pop() {
+            if let Some(record) = self.begun(1).await?.pop() {
                 return Ok(record);
             }
         }
@@ -86,7 +82,7 @@ impl QueueConsumer {
     /// Returns up to `most` records that are available together, or no records if `timeout` expires first.
     /// The number is also limited by [`QueueOptions::concurrency`].
     pub async fn receive_up_to(&mut self, most: usize, timeout: Duration) -> Result<Vec<LeasedRecord>> {
-        let begun = self.begun(most.max(1), Mode::Manual);
+        let begun = self.begun(most.max(1));
         tokio::time::timeout(timeout, begun).await.unwrap_or_else(|_| Ok(Vec::new()))
     }
 
@@ -96,12 +92,12 @@ impl QueueConsumer {
     }
 
     /// Waits for records that may be begun.
-    async fn begun(&self, most: usize, mode: Mode) -> Result<Vec<LeasedRecord>> {
+    async fn begun(&self, most: usize) -> Result<Vec<LeasedRecord>> {
         let shared = &self.handle.shared;
         let mut versions = shared.watch();
         loop {
             versions.borrow_and_update();
-            let begun = shared.begin(most, mode)?;
+            let begun = shared.begin(most, Mode::Manual)?;
             if !begun.is_empty() {
                 return Ok(begun.into_iter().map(|begun| LeasedRecord::new(begun, shared)).collect());
             }
@@ -114,8 +110,7 @@ impl QueueConsumer {
     /// settled. They are redelivered when their leases expire.
     pub async fn close(self) -> Result<()> {
         let shared = &self.handle.shared;
-        let now = shared.now();
-        shared.change(|inside| inside.leases.close(now));
+        self.stop_receiving();
         let within = shared.options.close_timeout;
         let over = async {
             shared.until(|inside| inside.leases.held() == 0).await;

@@ -2,7 +2,7 @@
 //!
 //! The capacity is the worker's slots, plus the jobs that it starts within [`LOOKAHEAD`]. The partitions that have jobs share
 //! what is free, in turns. Each *dry* partition keeps some credit besides, because any of them may get the next job. A full
-//! worker withdraws all credit. The Python and TypeScript packages follow the same rule.
+//! worker withdraws all credit.
 
 use super::Key;
 use flotilla_types::Monotonic;
@@ -11,7 +11,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 /// Jobs are requested this long before a slot is expected to be free. Longer than a round trip and a settlement.
-const LOOKAHEAD: Duration = Duration::from_millis(200);
+pub(super) const LOOKAHEAD: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
 struct Stream {

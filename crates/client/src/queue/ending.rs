@@ -34,6 +34,10 @@ impl Ending {
         }
     }
 
+    pub(crate) fn of(result: Result<(), HandlerError>) -> Self {
+        result.map_or_else(|error| error.0, |()| Self::new(Outcome::Ack))
+    }
+
     /// A release that does not count towards the record's limit of releases.
     pub(crate) fn unprocessed() -> Self {
         Self { unprocessed: true, ..Self::new(Outcome::Release) }

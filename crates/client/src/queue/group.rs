@@ -26,6 +26,10 @@ pub(crate) struct GroupView {
     has_unlimited_attempts: bool,
     pub(crate) is_canary: bool,
     pub(crate) tracks_idle: bool,
+    pub(crate) is_on_demand: bool,
+    pub(crate) extends_manually: bool,
+    /// Topics in which a leader has reported the group.
+    pub(crate) opened: BTreeSet<TopicName>,
     /// Topics for which a creation was reported. The streams of several partitions can create the group at once.
     reported: BTreeSet<TopicName>,
 }
@@ -75,7 +79,8 @@ pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
     if previous.is_some_and(|previous| previous.filter != settings.filter) {
         shared.notify(Notice::FilterChanged { filter: settings.filter.clone() });
     }
-    let is_new = shared.look(|inside| {
+    let is_new = shared.change(|inside| {
+        inside.group.opened.insert(topic.clone());
         inside.group.custom_policy = state.custom_policy.map(QueuePolicy::from_wire);
         let lease = inside.group.custom_policy.as_ref().and_then(|policy| policy.lease_duration);
         inside.leases.set_group_lease(lease);

@@ -2,10 +2,14 @@
 
 use super::breaker::BreakerState;
 use super::counts::SettlementCounts;
+use super::ending::Ending;
 use super::notice::Notice;
-use super::shared::Shared;
-use crate::error::Error;
-use flotilla_types::{PartitionId, TopicName};
+use super::shared::{Inside, Shared};
+use crate::error::{Error, Result};
+use bytes::Bytes;
+use flotilla_proto::v1::settle_request::Outcome;
+use flotilla_types::{Offset, PartitionId, TopicName};
+use std::fmt;
 use std::sync::Arc;
 
 /// A handle for inspecting a queue worker from any task. See [`super::QueueConsumer::handle`].
@@ -14,7 +18,60 @@ pub struct QueueHandle {
     pub(super) shared: Arc<Shared>,
 }
 
+/// The result of a settlement. See [`QueueHandle::on_settled`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Settled<'a> {
+    /// Identifies the delivery.
+    pub delivery_id: &'a Bytes,
+    /// The record's topic.
+    pub topic: &'a TopicName,
+    /// The record's partition.
+    pub partition: PartitionId,
+    /// The record's offset.
+    pub offset: Offset,
+    /// `None` if the settlement took effect.
+    pub error: Option<&'a Error>,
+}
+
+pub(crate) struct Observer(pub(crate) Box<dyn Fn(Settled) + Send + Sync>);
+
+impl fmt::Debug for Observer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Observer")
+    }
+}
+
 impl QueueHandle {
+    /// Calls `observe` with the result of each of the application's settlements, including those in transactions. It
+    /// must not block. Only the first call has an effect.
+    pub fn on_settled(&self, observe: impl Fn(Settled) + Send + Sync + 'static) {
+        let _ = self.shared.observer.set(Observer(Box::new(observe)));
+    }
+
+    /// Waits until the group exists in all of the worker's topics, or fails with the first error of one.
+    pub async fn opened(&self) -> Result<()> {
+        let is_open = |inside: &Inside| inside.group.opened.len() == self.shared.topics.len();
+        self.shared.until(|inside| is_open(inside) || !inside.errors.is_empty()).await;
+        self.shared.look(|inside| inside.errors.front().cloned()).map_or(Ok(()), Err)
+    }
+
+    /// Starts no further record, and releases the prefetched ones.
+    pub fn stop_receiving(&self) {
+        let now = self.shared.now();
+        self.shared.change(|inside| inside.leases.close(now));
+    }
+
+    /// Releases the records that the application has not settled. Their leases count as lost.
+    pub fn release_all(&self) {
+        for lease in self.shared.look(|inside| inside.leases.running()) {
+            if !lease.is_settled() {
+                drop(self.shared.settle(&lease, Ending::new(Outcome::Release)));
+                lease.lost.raise();
+            }
+        }
+    }
+
     /// Returns the group ID.
     pub fn group_id(&self) -> &str {
         &self.shared.group

@@ -8,7 +8,7 @@
 
 use super::Key;
 use super::config::QueueOptions;
-use super::credit::Credit;
+use super::credit::{Credit, LOOKAHEAD};
 use super::ending::Ending;
 use super::lease::Lease;
 use super::outbox::{Answer, Outbox, Settlement};
@@ -22,6 +22,7 @@ use flotilla_types::{Monotonic, TopicName};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// A record that waits here for longer goes to another worker.
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -103,6 +104,15 @@ pub(crate) struct Leases {
     outboxes: BTreeMap<Key, Outbox>,
     is_closing: bool,
     probe: Probe,
+    /// Set if the application's calls determine the credit.
+    demand: Option<Demand>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Demand {
+    Wanted(usize),
+    /// A call has returned. The credit is unchanged until this time, so that a loop does not withdraw it after each call.
+    Paused(Monotonic),
 }
 
 impl Leases {
@@ -117,6 +127,7 @@ impl Leases {
             outboxes: BTreeMap::new(),
             is_closing: false,
             probe: Probe::Unspecified,
+            demand: None,
         }
     }
 
@@ -203,20 +214,74 @@ impl Leases {
 
     /// Whether [`Self::look`] has anything to check.
     pub(crate) fn needs_checks(&self) -> bool {
-        !self.held.is_empty() || self.credit.is_awaiting()
+        !self.held.is_empty() || self.credit.is_awaiting() || self.is_paused()
+    }
+
+    fn is_paused(&self) -> bool {
+        matches!(self.demand, Some(Demand::Paused(_)))
+    }
+
+    /// Requests this many records besides those in work.
+    pub(crate) fn want(&mut self, records: usize) {
+        self.demand = Some(Demand::Wanted(records));
+        self.credit.catch_up();
+        self.refill();
+    }
+
+    /// The application no longer waits for records.
+    pub(crate) fn pause(&mut self, now: Monotonic) {
+        self.demand = Some(Demand::Paused(now.plus(LOOKAHEAD)));
+    }
+
+    /// Whether the next `most` records may start, and no partition is expected to add to them.
+    pub(crate) fn is_batch_complete(&self, most: usize) -> bool {
+        (self.waiting.len() >= most || !self.credit.is_awaiting())
+            && self.waiting.iter().take(most).all(|(_, arrival)| arrival.start == Start::Allowed)
+    }
+
+    /// The leases of the records in work.
+    pub(crate) fn running(&self) -> Vec<Arc<Lease>> {
+        let lease = |held: &Held| {
+            if let Stage::InWork { lease, .. } = &held.stage { Some(Arc::clone(lease)) } else { None }
+        };
+        self.held.values().filter_map(lease).collect()
+    }
+
+    /// Queues an extension for the application. Returns false unless the record is in work.
+    pub(crate) fn extend(
+        &mut self,
+        lease: &Lease,
+        duration: Option<Duration>,
+        answer: oneshot::Sender<Result<()>>,
+        now: Monotonic,
+    ) -> bool {
+        let stage = self.held.get(&lease.id).map(|held| &held.stage);
+        let is_in_work = matches!(stage, Some(Stage::InWork { is_revoked: false, .. }));
+        if is_in_work {
+            let ending = Ending::new(Outcome::Extend).after(Some(duration.unwrap_or(self.lease())));
+            let settlement =
+                Settlement { answer: Some(answer), ..self.settlement(&lease.id, &lease.key, ending, now) };
+            self.outbox(&lease.key).push(settlement);
+        }
+        is_in_work
     }
 
     /// Grants the credit that the worker can use, or withdraws all of it.
     pub(crate) fn refill(&mut self) {
-        if self.is_closing {
+        if self.is_closing || self.is_paused() {
             return;
+        }
+        let mut held = self.held.len();
+        if let Some(Demand::Wanted(records)) = self.demand {
+            self.credit.limit(Some(self.in_work + records));
+            held = self.in_work + self.waiting.len();
         }
         if self.credit.is_full(self.in_work + self.waiting.len()) {
             for (key, outbox) in self.outboxes.iter_mut().filter(|(_, outbox)| outbox.has_limits()) {
                 outbox.withdraw(self.credit.withdraw(key));
             }
         }
-        for (key, records) in self.credit.grant(self.held.len()) {
+        for (key, records) in self.credit.grant(held) {
             self.outbox(&key).grant(records);
         }
     }
@@ -224,7 +289,7 @@ impl Leases {
     /// Like `refill`. A full worker also releases the jobs that have no slot, unless their leader would send them again.
     fn balance(&mut self, now: Monotonic) {
         self.refill();
-        if !self.credit.is_full(self.in_work + self.waiting.len()) {
+        if self.is_paused() || !self.credit.is_full(self.in_work + self.waiting.len()) {
             return;
         }
         let free = self.credit.places().saturating_sub(self.in_work).min(self.waiting.len());
@@ -302,7 +367,7 @@ impl Leases {
     }
 
     /// Requests confirmation for the waiting records that have a free place.
-    fn confirm_starts(&mut self, now: Monotonic) {
+    pub(crate) fn confirm_starts(&mut self, now: Monotonic) {
         let free = self.credit.places().saturating_sub(self.in_work);
         let mut unconfirmed = Vec::new();
         for (_, arrival) in self.waiting.iter_mut().take(free) {
@@ -372,7 +437,7 @@ impl Leases {
     pub(crate) fn settlement(&self, id: &Bytes, key: &Key, ending: Ending, now: Monotonic) -> Settlement {
         let until = now.plus(self.options.settle_timeout);
         let (id, key) = (id.clone(), key.clone());
-        Settlement { id, key, ending, until, is_repeated: false, answer: None, around: None }
+        Settlement { id, key, ending, until, is_repeated: false, answer: None, around: None, offset: None }
     }
 
     /// What time brings: leases to extend, records that have waited for too long, settlements without an answer.
@@ -389,6 +454,12 @@ impl Leases {
             self.release(&id, now);
             self.credit.fall_behind();
         }
+        if matches!(self.demand, Some(Demand::Paused(until)) if until <= now) {
+            self.demand = Some(Demand::Wanted(0));
+        }
+        // The application can no longer settle a lost record whose lease it has dropped.
+        let is_abandoned = |held: &Held| matches!(&held.stage, Stage::InWork { lease, .. } if lease.lost.is_raised() && Arc::strong_count(lease) == 1);
+        self.in_work -= self.held.extract_if(|_, held| is_abandoned(held)).count();
         let mut due = Vec::new();
         for (id, held) in &mut self.held {
             let Stage::InWork { since, lease, extend_at, expires_at, .. } = &mut held.stage else { continue };
@@ -450,6 +521,9 @@ impl Leases {
                 self.extended(&settlement, outcome.is_ok(), now);
                 if result.cancel_requested {
                     self.cancel(&[result.delivery_id], now);
+                }
+                if settlement.answer.is_some() {
+                    finished.push((settlement, outcome));
                 }
             } else {
                 self.held.remove(&settlement.id);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use flotilla_proto::convert::duration_to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::settle_request::{Outcome, Settlement as Wire};
-use flotilla_types::{Monotonic, limits};
+use flotilla_types::{Monotonic, Offset, limits};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
@@ -34,6 +34,8 @@ pub(crate) struct Settlement {
     pub(crate) is_repeated: bool,
     pub(crate) answer: Option<oneshot::Sender<Result<()>>>,
     pub(crate) around: Option<Box<Around>>,
+    /// Set if the application has settled the record.
+    pub(crate) offset: Option<Offset>,
 }
 
 /// What an answer says of a settlement.

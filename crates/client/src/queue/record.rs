@@ -2,9 +2,9 @@
 
 use super::ending::{Ending, HandlerError};
 use super::lease::Lease;
+use super::lease_handle::LeaseHandle;
 use super::leases::Begun;
 use super::shared::Shared;
-use super::transactional::ProposedSettlement;
 use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use crate::traces::Processing;
@@ -30,7 +30,7 @@ use tokio::sync::oneshot;
 pub struct LeasedRecord {
     record: ConsumedRecord,
     hand_outs: u32,
-    pub(super) tenant: Option<u64>,
+    tenant: Option<u64>,
     lease: Arc<Lease>,
     shared: Arc<Shared>,
     /// The worker settles it when the handler has ended.
@@ -69,9 +69,10 @@ impl LeasedRecord {
     }
 
     /// For a handler; what is returned settles the record if nothing else does.
-    pub(super) fn hand_over(mut self) -> (Self, Arc<Lease>) {
+    pub(super) fn hand_over(mut self) -> (Self, LeaseHandle) {
         self.is_in_handler = true;
-        let lease = Arc::clone(&self.lease);
+        let (shared, lease) = (Arc::clone(&self.shared), Arc::clone(&self.lease));
+        let lease = LeaseHandle { shared, lease, tenant: self.tenant };
         (self, lease)
     }
 
@@ -186,10 +187,9 @@ impl LeasedRecord {
         self.settle(Ending::unprocessed())
     }
 
-    /// Starts a settlement in a transaction.
-    pub(crate) fn propose(self, result: Result<(), HandlerError>) -> Result<ProposedSettlement> {
-        let ending = result.map_or_else(|error| error.0, |()| Ending::new(Outcome::Ack));
-        ProposedSettlement::new(&self.shared, &self.lease, ending)
+    /// Passes the duty to settle the record to the caller.
+    pub(crate) fn into_lease(self) -> LeaseHandle {
+        self.hand_over().1
     }
 
     fn settle(self, ending: Ending) -> Settling {

@@ -2,11 +2,12 @@
 //! that rises with every change, so that no task misses one.
 
 use super::Key;
-use super::breaker::BreakerState;
+use super::breaker::{Breaker, BreakerState, TenantFailures};
 use super::config::QueueOptions;
 use super::counts::SettlementCounts;
 use super::ending::Ending;
 use super::group::GroupView;
+use super::handle::{Observer, Settled};
 use super::lease::Lease;
 use super::leases::{Begun, Finished, Leases};
 use super::notice::Notice;
@@ -14,11 +15,13 @@ use super::outbox::Settlement;
 use super::record::Settling;
 use crate::client::Inner;
 use crate::error::{Error, Result};
+use crate::outcomes::CommitBarrier;
 use crate::traces::Trail;
-use flotilla_types::{Monotonic, Reason};
+use flotilla_types::{Monotonic, Reason, TopicName};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
 /// Notices that are kept until the application takes them. The oldest are dropped.
@@ -36,7 +39,7 @@ pub(crate) enum Mode {
 pub(crate) struct Inside {
     pub(crate) leases: Leases,
     /// What the application has to hear of, once.
-    errors: VecDeque<Error>,
+    pub(crate) errors: VecDeque<Error>,
     /// Why nothing comes from a partition at the moment.
     pub(crate) trouble: BTreeMap<Key, Error>,
     /// Partitions whose leaders may have more records for this worker.
@@ -55,6 +58,13 @@ pub(crate) struct Shared {
     pub(crate) client: Arc<Inner>,
     pub(crate) options: QueueOptions,
     pub(crate) group: String,
+    pub(crate) topics: Vec<TopicName>,
+    /// Locked before `inside`.
+    pub(crate) breaker: Mutex<(Breaker, TenantFailures)>,
+    /// Held by the one caller that waits for a handler's record, so that a change does not wake all of them.
+    pub(crate) turn: tokio::sync::Mutex<()>,
+    pub(crate) barrier: CommitBarrier,
+    pub(crate) observer: OnceLock<Observer>,
     /// Made once.
     pub(crate) member_id: String,
     /// Where its records are traced.
@@ -69,23 +79,41 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(client: Arc<Inner>, group: String, options: QueueOptions, view: GroupView) -> Self {
+    pub(crate) fn new(
+        client: Arc<Inner>,
+        group: String,
+        topics: Vec<TopicName>,
+        options: QueueOptions,
+        view: GroupView,
+    ) -> Self {
         let random = &client.options.random;
         let member_id = crate::groups::shared::uuid(random.bits(), random.bits());
-        let options = options.bounded();
+        let mut options = options.bounded();
+        if view.extends_manually {
+            options.lease_max = Duration::ZERO;
+        }
+        let mut leases = Leases::new(options);
+        if view.is_on_demand {
+            leases.want(0);
+        }
         let inside = Inside {
-            leases: Leases::new(options),
+            leases,
             errors: VecDeque::new(),
             trouble: BTreeMap::new(),
             busy: BTreeSet::new(),
             breaker: BreakerState::default(),
-            mode: Mode::Handlers,
+            mode: if view.is_on_demand { Mode::Manual } else { Mode::Handlers },
             group: view,
             notices: VecDeque::new(),
             streams: 0,
         };
         Self {
             trail: Trail::new(&client.tracing, Some(&group)),
+            barrier: CommitBarrier::new(Arc::clone(&client.outcomes)),
+            breaker: Mutex::new((Breaker::new(options.breaker), TenantFailures::default())),
+            turn: tokio::sync::Mutex::new(()),
+            observer: OnceLock::new(),
+            topics,
             client,
             options,
             group,
@@ -195,7 +223,11 @@ impl Shared {
         let around = self.trail.as_ref().and_then(|trail| trail.settle(lease.span()));
         self.look(|inside| {
             let ending = Ending { is_last_attempt: lease.attempt >= inside.group.max_deliveries(), ..ending };
-            Settlement { around, ..inside.leases.settlement(&lease.id, &lease.key, ending, now) }
+            Settlement {
+                around,
+                offset: Some(lease.offset),
+                ..inside.leases.settlement(&lease.id, &lease.key, ending, now)
+            }
         })
     }
 
@@ -211,7 +243,7 @@ impl Shared {
     /// Says how settlements ended, where the application waits for that.
     pub(crate) fn finish(&self, finished: impl IntoIterator<Item = Finished>) {
         for (settlement, mut outcome) in finished {
-            let Settlement { key, ending, answer, around, .. } = settlement;
+            let Settlement { id, key, ending, answer, around, offset, .. } = settlement;
             self.settlements.lock().count(&ending, &outcome);
             if let Err(error) = &outcome {
                 tracing::debug!(topic = %key.0, partition = %key.1, ending = ending.name(), %error, "failed to settle a record");
@@ -221,6 +253,10 @@ impl Shared {
             }
             if let (Some(trail), Some(around)) = (&self.trail, around) {
                 outcome = trail.settled(*around, &key, ending.name(), outcome);
+            }
+            if let (Some(Observer(observe)), Some(offset)) = (self.observer.get(), offset) {
+                let (topic, partition, error) = (&key.0, key.1, outcome.as_ref().err());
+                observe(Settled { delivery_id: &id, topic, partition, offset, error });
             }
             if let Some(answer) = answer {
                 let _ = answer.send(outcome); // the application may not want to know

@@ -3,12 +3,15 @@
 use super::breaker::{Breaker, BreakerState, TenantFailures};
 use super::consumer::QueueConsumer;
 use super::ending::{Ending, HandlerError};
-use super::lease::Lease;
+use super::handle::QueueHandle;
+use super::lease_handle::LeaseHandle;
+use super::leases::Begun;
 use super::notice::Notice;
 use super::record::LeasedRecord;
 use super::shared::{Mode, Shared};
 use crate::error::Result;
 use crate::outcomes;
+use crate::record::ConsumedRecord;
 use crate::task::Group;
 use flotilla_proto::v1::settle_request::Outcome;
 use futures::FutureExt;
@@ -17,7 +20,6 @@ use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
 
 impl QueueConsumer {
     /// Runs `handler` for each record in a separate task, with up to
@@ -48,52 +50,92 @@ impl QueueConsumer {
         H: Fn(LeasedRecord) -> F + Send + Sync + 'static,
         F: Future<Output = std::result::Result<(), HandlerError>> + Send + 'static,
     {
-        let shared = Arc::clone(&self.handle().shared);
+        let worker = self.handle();
         let (handler, timeout) = (Arc::new(handler), self.handler_timeout);
         let tasks = Group::default();
-        let (endings, mut ended) = mpsc::channel::<(Ending, bool, Option<u64>)>(shared.options.concurrency);
-        let mut breaker = Breaker::new(shared.options.breaker);
-        let mut tenants = TenantFailures::default();
         let mut stop = std::pin::pin!(stop);
         let outcome = loop {
-            let rest = breaker.rest(shared.now());
             tokio::select! {
                 biased;
                 () = &mut stop => break Ok(()),
-                Some((ending, is_fresh, tenant)) = ended.recv() => {
-                    observe_tenant(&shared, &mut tenants, tenant, ending.outcome);
-                    observe(&shared, &mut breaker, ending, is_fresh, tenant);
-                    obey(&shared, &breaker);
-                }
-                () = tokio::time::sleep(rest.unwrap_or_default()), if rest.is_some() => {
-                    breaker.try_again();
-                    obey(&shared, &breaker);
-                }
-                record = self.next_record(Mode::Handlers) => match record {
-                    Ok(record) => {
-                        let (record, lease) = record.hand_over();
-                        let running = Running { shared: Arc::clone(&shared), lease };
-                        let (handler, endings) = (Arc::clone(&handler), endings.clone());
-                        tasks.spawn(async move {
-                            let (is_fresh, tenant) = (record.attempt() <= 1, record.tenant);
-                            let ending = handle(running, &*handler, record, timeout).await;
-                            let _ = endings.send((ending, is_fresh, tenant)).await; // the loop may be over
-                        });
+                begun = worker.next_begun() => match begun {
+                    Ok(begun) => {
+                        let (record, lease) = LeasedRecord::new(begun, &worker.shared).hand_over();
+                        let (running, handler) = (Running(lease), Arc::clone(&handler));
+                        tasks.spawn(async move { handle(running, &*handler, record, timeout).await });
                     }
                     Err(error) => break Err(error),
                 },
             }
         };
-        drop(ended);
+        let shared = &worker.shared;
         // Tasks that are not done in time end with the call.
         let _ = tokio::time::timeout(shared.options.close_timeout, tasks.join()).await;
-        obey(&shared, &Breaker::new(shared.options.breaker));
+        let mut breakers = shared.breaker.lock();
+        *breakers = (Breaker::new(shared.options.breaker), TenantFailures::default());
+        obey(shared, &breakers.0);
         outcome
     }
 }
 
+impl QueueHandle {
+    /// Waits for the record of a handler that the caller runs itself, within the concurrency and the circuit breaker.
+    /// End it with [`LeaseHandle::finish`]. Several tasks can wait at once, and this method is cancel safe.
+    pub async fn next_job(&self) -> Result<(ConsumedRecord, LeaseHandle)> {
+        Ok(LeaseHandle::of(self.next_begun().await?, &self.shared))
+    }
+
+    async fn next_begun(&self) -> Result<Begun> {
+        let shared = &self.shared;
+        let begin = || shared.begin(1, Mode::Handlers).map(|mut begun| begun.pop()).transpose();
+        if let Some(begun) = begin() {
+            return begun;
+        }
+        let _turn = shared.turn.lock().await;
+        let mut versions = shared.watch();
+        loop {
+            versions.borrow_and_update();
+            let rest = pass_time(shared);
+            if let Some(begun) = begin() {
+                return begun;
+            }
+            match rest {
+                Some(rest) => drop(tokio::time::timeout(rest, versions.changed()).await),
+                None => drop(versions.changed().await),
+            }
+        }
+    }
+}
+
+impl LeaseHandle {
+    /// Settles the record with its handler's result, which also counts for the circuit breaker.
+    pub fn finish(&self, result: std::result::Result<(), HandlerError>) {
+        let (shared, ending) = (&self.shared, Ending::of(result));
+        // A handler that gives up a cancelled job does not indicate an outage.
+        if ending.outcome != Outcome::Retry || !self.is_cancelled() {
+            let (breaker, tenants) = &mut *shared.breaker.lock();
+            observe_tenant(shared, tenants, self.tenant, ending.outcome);
+            observe(shared, breaker, &ending, self.attempt() <= 1, self.tenant);
+            obey(shared, breaker);
+        }
+        if self.lease.claim().is_ok() {
+            shared.submit(shared.prepare(&self.lease, ending));
+        }
+    }
+}
+
+/// Ends the breaker's pauses that are over. Returns the time until the next one ends.
+fn pass_time(shared: &Shared) -> Option<Duration> {
+    let (breaker, _) = &mut *shared.breaker.lock();
+    while breaker.rest(shared.now())?.is_zero() {
+        breaker.try_again();
+        obey(shared, breaker);
+    }
+    breaker.rest(shared.now())
+}
+
 /// Passes a handler's result to the breaker, and reports when it opens or closes.
-fn observe(shared: &Shared, breaker: &mut Breaker, ending: Ending, is_fresh: bool, tenant: Option<u64>) {
+fn observe(shared: &Shared, breaker: &mut Breaker, ending: &Ending, is_fresh: bool, tenant: Option<u64>) {
     let (before, now) = (breaker.state(), shared.now());
     match ending.outcome {
         Outcome::Ack => breaker.succeeded(),
@@ -105,7 +147,7 @@ fn observe(shared: &Shared, breaker: &mut Breaker, ending: Ending, is_fresh: boo
         BreakerState::Open => shared.notify(Notice::Paused {
             failures: breaker.failures(),
             pause: breaker.rest(now).unwrap_or_default(),
-            reason: ending.reason,
+            reason: ending.reason.clone(),
         }),
         BreakerState::Closed => shared.notify(Notice::Resumed),
         BreakerState::HalfOpen => {}
@@ -141,26 +183,18 @@ fn obey(shared: &Shared, breaker: &Breaker) {
 }
 
 /// A handler that runs. Dropped in its midst, it gives the record to another worker.
-struct Running {
-    shared: Arc<Shared>,
-    lease: Arc<Lease>,
-}
+struct Running(LeaseHandle);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        if !self.lease.is_settled() {
-            drop(self.shared.settle(&self.lease, Ending::new(Outcome::Release)));
+        if !self.0.is_settled() {
+            drop(self.0.settle(Err(HandlerError::release())));
         }
     }
 }
 
-/// Runs the handler for one record, and says how that ended.
-async fn handle<H, F>(
-    running: Running,
-    handler: &H,
-    record: LeasedRecord,
-    timeout: Option<Duration>,
-) -> Ending
+/// Runs the handler for one record, and settles it.
+async fn handle<H, F>(running: Running, handler: &H, record: LeasedRecord, timeout: Option<Duration>)
 where
     H: Fn(LeasedRecord) -> F,
     F: Future<Output = std::result::Result<(), HandlerError>>,
@@ -183,13 +217,7 @@ where
         processing.fail(ending.name(), ending.reason.clone());
     }
     drop(processing);
-    drop(running.shared.settle(&running.lease, ending.clone()));
-    // A handler that gives up a cancelled job does not indicate an outage.
-    if ending.outcome == Outcome::Retry && running.lease.cancelled.is_raised() {
-        Ending::new(Outcome::Release)
-    } else {
-        ending
-    }
+    running.0.finish(Err(HandlerError(ending)));
 }
 
 fn message(panic: &(dyn Any + Send)) -> &str {

@@ -78,7 +78,8 @@ impl Trail {
     /// `None` where nothing is recorded.
     pub(crate) fn new(tracing: &Tracing, group: Option<&str>) -> Option<Arc<Self>> {
         let (tracing, group) = (tracing.clone(), group.map(str::to_owned));
-        tracing.is_on().then(|| Arc::new(Self { tracing, group, processed: Mutex::default() }))
+        (tracing.is_on() && !tracing.relays)
+            .then(|| Arc::new(Self { tracing, group, processed: Mutex::default() }))
     }
 
     /// A fetch begins.

@@ -3,7 +3,7 @@
 use super::{EVENTS_MAX, Tracing, server, with_outcome};
 use crate::batcher::Stored;
 use crate::error::Error;
-use crate::record::{Encodable, Record};
+use crate::record::{Encodable, Header, Record};
 use flotilla_types::trace::{
     CONVERSATION_ID, Carried, Event, LINKS_MAX, Span, SpanIds, SpanKind, TRACEPARENT, TRACESTATE,
     TraceContext, TraceState,
@@ -26,8 +26,9 @@ pub(crate) enum Given {
 
 impl Given {
     /// A header of its own comes before everything.
-    pub(crate) fn of(record: &Record) -> Self {
-        let named = |name| record.headers.iter().find(|header| header.key == name);
+    pub(crate) fn of(record: &Record, optional: &[Vec<Header>]) -> Self {
+        let named =
+            |name| record.headers.iter().chain(optional.iter().flatten()).find(|header| header.key == name);
         let Some(header) = named(TRACEPARENT) else {
             return record.parent.map_or(Self::Nothing, Self::Parent);
         };

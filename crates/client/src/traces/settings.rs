@@ -15,6 +15,7 @@ pub struct Traces {
     pub(super) ratio: f64,
     pub(super) per_record: bool,
     pub(super) client_id: Option<String>,
+    pub(super) relays: bool,
 }
 
 impl Traces {
@@ -27,6 +28,13 @@ impl Traces {
     /// `Exporter`.
     pub fn to(sink: Arc<dyn SpanSink>) -> Self {
         Self { sink: Some(sink), ..Self::default() }
+    }
+
+    /// For an application whose own tracer creates all spans and headers. A produce request carries the context of its
+    /// first sampled record, and another call that of [`within`](super::within). The sink receives spans to record
+    /// anew: their `context` is that of their parent.
+    pub fn relayed(sink: Arc<dyn SpanSink>) -> Self {
+        Self { relays: true, ..Self::to(sink) }
     }
 
     /// Sets the sampling ratio, from 0 to 1, for batches, fetches, transactions and calls that have no trace

@@ -145,6 +145,11 @@ impl TransactionalProducer {
     /// If the previous transaction is unresolved, because it was dropped or its commit received no response,
     /// its abort or commit is completed first. See [`Self::outcome`].
     pub async fn begin(&mut self) -> Result<Transaction<'_>, TransactionError> {
+        self.begin_owned().await
+    }
+
+    /// Like [`Self::begin`], but the transaction does not borrow the producer. It waits for the end of an open one.
+    pub async fn begin_owned(&self) -> Result<Transaction<'static>, TransactionError> {
         let mut session = Arc::clone(&self.core.session).lock_owned().await;
         self.core.settle(&mut session).await?;
         let trace = self.core.client.tracing.transaction();
@@ -158,7 +163,7 @@ impl TransactionalProducer {
     /// coordinator does not respond. A commit that failed as [retriable](TransactionError::Retriable) is
     /// retried with the same epoch, so it is applied at most once. Returns [`Ended::Aborted`] before the
     /// first transaction.
-    pub async fn outcome(&mut self) -> Result<Ended, TransactionError> {
+    pub async fn outcome(&self) -> Result<Ended, TransactionError> {
         let mut session = self.core.session.lock().await;
         match self.core.settle(&mut session).await {
             Ok(()) => Ok(session.last),

@@ -4,7 +4,7 @@ use super::error::is_end;
 use super::producer::Core;
 use super::scope::Scope;
 use crate::error::{Error, Result};
-use crate::queue::{HandlerError, LeasedRecord, ProposedSettlement};
+use crate::queue::{HandlerError, LeaseHandle, ProposedSettlement};
 use flotilla_proto::v1;
 use flotilla_types::Reason;
 
@@ -22,7 +22,7 @@ pub(super) struct SettlementBatch<'scope> {
 impl<'scope> SettlementBatch<'scope> {
     pub(super) fn new(
         scope: &'scope Scope,
-        records: impl IntoIterator<Item = (LeasedRecord, Result<(), HandlerError>)>,
+        records: impl IntoIterator<Item = (LeaseHandle, Result<(), HandlerError>)>,
     ) -> Self {
         let mut batch = Self { scope, proposed: Vec::new() };
         for (record, result) in records {

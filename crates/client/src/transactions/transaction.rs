@@ -10,7 +10,7 @@ use crate::groups::shared::Shared;
 use crate::groups::subscription_state::{Pending, SubscriptionState};
 use crate::groups::{CommitOffset, GroupHandle, commits};
 use crate::producer::{Delivery, Warning};
-use crate::queue::{HandlerError, LeasedRecord};
+use crate::queue::{HandlerError, LeaseHandle, LeasedRecord};
 use crate::record::{ProducerRecord, Record};
 use crate::retry::Backoff;
 use crate::task;
@@ -176,6 +176,14 @@ impl Transaction<'_> {
     pub fn settle_all(
         &self,
         records: impl IntoIterator<Item = (LeasedRecord, std::result::Result<(), HandlerError>)>,
+    ) -> impl Future<Output = Result<()>> {
+        self.settle_leases(records.into_iter().map(|(record, result)| (record.into_lease(), result)))
+    }
+
+    /// Like [`Self::settle_all`], for the leases of records.
+    pub fn settle_leases(
+        &self,
+        records: impl IntoIterator<Item = (LeaseHandle, std::result::Result<(), HandlerError>)>,
     ) -> impl Future<Output = Result<()>> {
         // Created outside the future, so that a future that is never polled also fails the transaction.
         let batch = SettlementBatch::new(&self.scope, records);

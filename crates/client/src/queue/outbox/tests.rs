@@ -18,6 +18,7 @@ fn settlement(id: &'static str, outcome: Outcome) -> Settlement {
         is_repeated: false,
         answer: None,
         around: None,
+        offset: None,
     }
 }
 
