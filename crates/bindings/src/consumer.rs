@@ -141,9 +141,7 @@ impl Consumer {
 
     /// `offsets` has pairs of a partition and an offset. A callback of `close` passes `processed_only`.
     async fn commit(&self, args: &Args) -> Result<()> {
-        let offsets = args.optional("offsets", |arg| {
-            arg.pairs(|key, offset| Ok((self.assigned(key)?, offset.offset()?)))
-        })?;
+        let offsets = args.optional("offsets", |arg| self.offsets(arg))?;
         let member = self.open().await?;
         self.polls.store(2, Ordering::Relaxed);
         self.seeks.lock().clear();
@@ -181,6 +179,10 @@ impl Consumer {
         member.seek(topic, source.partition, client::Position::Offset(offset))?;
         self.seeks.lock().insert(source, offset);
         Ok(())
+    }
+
+    pub(crate) fn offsets(&self, arg: Arg) -> Result<Vec<(TopicPartition, Offset)>> {
+        arg.pairs(|key, offset| Ok((self.assigned(key)?, offset.offset()?)))
     }
 
     /// Reads a partition, which is a list of its topic and its number.
@@ -234,7 +236,7 @@ impl Consumer {
     fn last_rebalances(&self) -> Value {
         let held = self.started.get().map(|(member, _)| member.assignment()).unwrap_or_default();
         let (revoked, lost) =
-            self.rebalances.assignment().into_iter().partition(|source| held.contains(source));
+            self.rebalances.unrevoked().into_iter().partition(|source| held.contains(source));
         Value::list([rebalances::to_value(LOST, lost), rebalances::to_value(REVOKE, revoked)])
     }
 
@@ -319,6 +321,8 @@ impl Object for Consumer {
                 }
                 "commit" => Box::pin(self.commit(&args)).await?.into(),
                 "seek" => Box::pin(self.seek(&args)).await?.into(),
+                // For a transaction that could not begin.
+                "rewind" => self.options.transactional.then(|| self.end_transaction(Some(false))).into(),
                 "assignment" => Value::list(self.rebalances.assignment()),
                 "last_rebalances" => self.last_rebalances(),
                 "close" => Box::pin(self.close(&args)).await?.into(),

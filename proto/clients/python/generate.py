@@ -1,81 +1,59 @@
-"""Regenerates src/flotilla_client/_proto from proto/flotilla/v1. With --check, only compares it.
+"""Writes the blocking API, `_blocking.py`, from the asyncio API in `aio.py`. With --check, it only compares them."""
 
-Generated code requires a Protobuf runtime that is at least as new as its protoc, so this uses the one in tests/lowest.txt.
-That has no wheels for recent versions of Python, so --check compares only the descriptors, with the installed protoc.
-"""
-
+import ast
 import re
-import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-PACKAGE = "flotilla_client/_proto"
-FILES = (
-    "admin",
-    "archive",
-    "changes",
-    "cluster",
-    "errors",
-    "groups",
-    "log",
-    "queue",
-    "records",
-    "schedules",
-    "traces",
-    "transactions",
-)
-# None of these changes the wire format.
-REPLACEMENTS = {
-    # Protobuf's registry is global, and the application may have its own stubs of flotilla.v1.
-    "package flotilla.v1;": "package flotilla_client.v1;",
-    'import "flotilla/v1/': f'import "{PACKAGE}/',
-    # The checksum covers the body as it was sent, which encoding it again may not reproduce.
-    "Records records = 11;": "bytes records = 11;",
-}
-OLD_PROTOC = ("bash", "-c", '. scripts/lib/prepare && . scripts/lib/prepare-clients && run_lowest_protoc "$@"', "generate.py")
-INSTALLED_PROTOC = (sys.executable, "-m", "grpc_tools.protoc")
+PACKAGE = Path(__file__).parent / "src/flotilla_client"
+HEADER = '"""The blocking API. generate.py writes this file from aio.py, so do not edit it."""\n'
+# The calls that return a coroutine in both APIs. The other awaited calls are the API's own.
+SHARED = re.compile(r"(self\._core|ASYNC)\.")
+REPLACEMENTS = [
+    (r'\A""".*?"""\n', HEADER),
+    (r"\n[^\n]*# Only asyncio\.", ""),
+    (r"\n__all__ = \[.*?\]\n", ""),
+    (r"    def __await__\([^\n]*\n[^\n]*\n\n", ""),
+    (r" Awaiting it is[^\"]*", ""),
+    # A blocking object opens when it is created.
+    (r"(__aenter__\(self\) -> Self:\n)[^\n]*\n", r"\1"),
+    (r"(core: (?:_R|TransactionCore)\) -> None:\n[^\n]*\n)", r"\1        complete(core.enter())\n"),
+    (r"from \._asyncio import ASYNC\n", ""),
+    (r"import deadline_in", "import BLOCKING, complete, deadline_in"),
+    (r"AsyncIterator, Awaitable, Callable, Generator,", "Callable,"),
+    (r"TYPE_CHECKING, Any,", "TYPE_CHECKING,"),
+    (r"Awaitable\[object\]", "object"),
+    (r"(?<=\b[Aa])n `async with`", " `with`"),
+    (r"\basync |(?<=__)a(?=enter|exit|iter|next)|Async(?=Iterat)", ""),
+    (r"ASYNC", "BLOCKING"),
+    (r"Tasks can share", "Threads can share"),
+]
 
 
-def _generate(protoc: tuple[str, ...]) -> dict[str, bytes]:
-    with tempfile.TemporaryDirectory() as directory:
-        root = Path(directory)
-        (root / PACKAGE).mkdir(parents=True)
-        for name in FILES:
-            text = (HERE.parents[1] / f"flotilla/v1/{name}.proto").read_text("utf-8")
-            for old, new in REPLACEMENTS.items():
-                text = text.replace(old, new)
-            (root / PACKAGE / f"{name}.proto").write_text(text, "utf-8")
-        options = [f"-I{root}", f"--python_out={root}", f"--pyi_out={root}"]
-        if subprocess.call([*protoc, *options, *(f"{PACKAGE}/{name}.proto" for name in FILES)], cwd=HERE.parents[2]):
-            sys.exit("protoc failed")
-        return _modules(root)
+def without_awaits(source: str) -> str:
+    """Runs each shared coroutine with `complete`."""
+    lines = source.splitlines(keepends=True)
+    edits: list[tuple[int, int, int, str]] = []
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Await) and node.end_lineno and node.end_col_offset:
+            is_shared = SHARED.match(ast.unparse(node.value))
+            edits.append((node.lineno, node.col_offset, len("await "), "complete(" if is_shared else ""))
+            edits.append((node.end_lineno, node.end_col_offset, 0, ")" if is_shared else ""))
+    for line, column, length, text in sorted(edits, reverse=True):
+        lines[line - 1] = lines[line - 1][:column] + text + lines[line - 1][column + length :]
+    return "".join(lines)
 
 
-def _modules(root: Path) -> dict[str, bytes]:
-    return {path.name: path.read_bytes() for path in (root / PACKAGE).glob("*_pb2.py*")}
-
-
-def _descriptors(modules: dict[str, bytes]) -> dict[str, list[bytes]]:
-    return {name: re.findall(rb"AddSerializedFile\(.*", code) for name, code in modules.items()}
-
-
-def _main(arguments: list[str]) -> None:
-    old = _modules(HERE / "src")
-    if arguments == ["--check"]:
-        is_too_new = any(b"runtime_version" in code for code in old.values())
-        if is_too_new or _descriptors(old) != _descriptors(_generate(INSTALLED_PROTOC)):
-            sys.exit(f"{HERE / 'src' / PACKAGE} is out of date; run scripts/generate-clients")
-    elif arguments:
-        sys.exit(__doc__)
-    else:
-        new = _generate(OLD_PROTOC)
-        for name in old.keys() - new.keys():
-            (HERE / "src" / PACKAGE / name).unlink()
-        for name, code in new.items():
-            (HERE / "src" / PACKAGE / name).write_bytes(code)
+def main() -> None:
+    """Writes or compares the file."""
+    source, target = without_awaits((PACKAGE / "aio.py").read_text()), PACKAGE / "_blocking.py"
+    for pattern, replacement in REPLACEMENTS:
+        source = re.sub(pattern, replacement, source, flags=re.DOTALL)
+    if sys.argv[1:] != ["--check"]:
+        target.write_text(source)
+    elif target.read_text() != source:
+        sys.exit(f"{target} is outdated; run scripts/generate-clients")
 
 
 if __name__ == "__main__":
-    _main(sys.argv[1:])
+    main()

@@ -33,6 +33,7 @@ struct State {
 struct Rebalance {
     callback: &'static str,
     partitions: Vec<TopicPartition>,
+    is_invoked: bool,
     /// Dropping it lets the Rust client continue.
     _done: oneshot::Sender<()>,
 }
@@ -58,6 +59,17 @@ impl Rebalances {
         self.state.lock().assignment.iter().cloned().collect()
     }
 
+    /// The assigned partitions whose `on_revoke` has not started.
+    pub(super) fn unrevoked(&self) -> Vec<TopicPartition> {
+        let State { pending, assignment, .. } = &*self.state.lock();
+        let revoking = pending.front().filter(|first| first.is_invoked && first.callback == REVOKE);
+        assignment
+            .iter()
+            .filter(|it| revoking.is_none_or(|first| !first.partitions.contains(it)))
+            .cloned()
+            .collect()
+    }
+
     /// Waits for a callback to invoke. The same one is returned until [`Self::complete`].
     pub(super) async fn next(&self) -> Value {
         loop {
@@ -71,16 +83,16 @@ impl Rebalances {
     fn first(&self) -> Option<Value> {
         let State { pending, assignment, .. } = &mut *self.state.lock();
         loop {
-            let Rebalance { callback, partitions, .. } = pending.front_mut()?;
+            let Rebalance { callback, partitions, is_invoked, .. } = pending.front_mut()?;
             partitions.retain(|partition| assignment.contains(partition) != (*callback == ASSIGN));
-            let is_invoked = !partitions.is_empty() && self.callbacks.contains(callback);
+            *is_invoked = !partitions.is_empty() && self.callbacks.contains(callback);
             match *callback {
                 ASSIGN => assignment.extend(partitions.iter().cloned()),
                 // The callback can still commit them.
-                REVOKE if is_invoked => {}
+                REVOKE if *is_invoked => {}
                 _ => partitions.iter().for_each(|partition| _ = assignment.remove(partition)),
             }
-            if is_invoked {
+            if *is_invoked {
                 return Some(to_value(callback, partitions.clone()));
             }
             pending.pop_front();
@@ -111,7 +123,12 @@ impl Rebalances {
     fn add(&self, callback: &'static str, partitions: &[TopicPartition]) -> BoxFuture<'static, ()> {
         let ((done, is_done), mut state) = (oneshot::channel(), self.state.lock());
         if !state.is_closed {
-            state.pending.push_back(Rebalance { callback, partitions: partitions.to_vec(), _done: done });
+            state.pending.push_back(Rebalance {
+                callback,
+                partitions: partitions.to_vec(),
+                is_invoked: false,
+                _done: done,
+            });
             self.added.notify_one();
         }
         if self.callbacks.contains(&callback) { is_done.map(drop).boxed() } else { async {}.boxed() }

@@ -7,7 +7,9 @@
 Durations are seconds or `datetime.timedelta`. Modules and names that start with an underscore are private.
 """
 
-from . import aio
+from importlib import import_module as _import
+from typing import TYPE_CHECKING as _TYPE_CHECKING
+
 from ._blocking import (
     Client,
     Consumer,
@@ -50,8 +52,8 @@ from ._options import (
     TransactionOptions,
     WorkerOptions,
 )
-from ._produce.partitioner import partition_for
-from ._queue.outcomes import Reject, Release, Retry
+from ._outcomes import Reject, Release, Retry
+from ._producer import partition_for
 from ._types import (
     Cancellation,
     Changed,
@@ -75,6 +77,17 @@ from ._types import (
     Topic,
     TopicPartition,
 )
+
+if _TYPE_CHECKING:
+    from . import aio
+else:
+
+    def __getattr__(name: str) -> object:
+        """Imports `aio` on first use, because importing asyncio is slow."""
+        if name != "aio":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return _import(".aio", __name__)
+
 
 __all__ = [
     "AlreadyExistsError",

@@ -1,15 +1,9 @@
-"""The real clocks, even while a test patches them with freezegun, time-machine or a mock.
-
-Timeouts must elapse, and the nodes compare leases and the times of records with their own clocks.
-"""
+"""The real monotonic clock, so that timeouts elapse even while a test patches it with freezegun or a mock."""
 
 import importlib.util
-import sys
 import time as _shared
 from collections.abc import Callable
-from contextlib import suppress
 from types import BuiltinFunctionType, ModuleType
-from typing import Any
 
 from ._errors import UnsupportedError
 
@@ -27,26 +21,12 @@ def _load_time() -> ModuleType:
 
 _private = _load_time()
 monotonic: Callable[[], float] = _private.monotonic
-perf_counter: Callable[[], float] = _private.perf_counter
 sleep: Callable[[float], None] = _private.sleep
 
 
-def _escape_hatch() -> Any:
-    """time-machine patches the wall clock in C, which affects every instance of `time`."""
-    hatch = getattr(sys.modules.get("time_machine"), "escape_hatch", None)
-    return hatch if hatch and hatch.is_travelling() else None
-
-
-def time() -> float:
-    if hatch := _escape_hatch():
-        with suppress(ValueError):  # Another thread has just removed the patch.
-            return float(hatch.time.time())
-    return float(_private.time())
-
-
 def is_patched() -> bool:
-    """Whether gRPC and the application's event loop may read a fake time."""
-    return bool(_escape_hatch()) or not all(isinstance(one, BuiltinFunctionType) for one in (_shared.time, _shared.monotonic))
+    """Whether the application's event loop may read a fake time."""
+    return not isinstance(_shared.monotonic, BuiltinFunctionType)
 
 
 def check_running() -> None:

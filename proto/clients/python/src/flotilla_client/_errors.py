@@ -130,12 +130,28 @@ class UnavailableError(FlotillaError):
 
 
 class UnsupportedError(FlotillaError):
-    """The feature requires a newer cluster or client, or the runtime cannot run gRPC."""
+    """The feature requires a newer cluster or client, or the runtime has no native threads or real clock."""
 
     _reasons = ("UNSUPPORTED_VERSION", "UNSUPPORTED_ASSIGNOR")
 
 
 class ClosedError(FlotillaError):
-    """The object was closed, or the process was forked while it had an open client."""
+    """The object was closed, or belongs to the parent of a forked process."""
 
     _reasons = ("CLOSED",)
+
+
+_CLASSES = {reason: kind for kind in FlotillaError.__subclasses__() for reason in kind._reasons}
+_BUILT_IN = {"WRONG_TYPE": TypeError, "IN_USE": RuntimeError}
+
+
+def create(
+    reason: str, message: str, action: str, outcome_unknown: bool, retry_after: float, metadata: Mapping[str, str]
+) -> Exception:
+    """Creates the exceptions of the native module."""
+    if reason in _BUILT_IN:
+        return _BUILT_IN[reason](message)
+    kind = _CLASSES.get(reason, FlotillaError)
+    return kind(
+        message, reason=reason, action=action, outcome_unknown=outcome_unknown, retry_after=retry_after, metadata=metadata
+    )

@@ -1,18 +1,15 @@
 """The end of the process: closes its clients, and fails it if a record was lost without the application's knowledge."""
 
 import atexit
-import ctypes
-import multiprocessing
-import multiprocessing.util
 import os
 import signal
 import sys
 import threading
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 
-from . import _runtime
-from ._produce.outcomes import PROCESS_FAILURES
+from ._native import Handle
 from ._runtime import log
 
 _FAILURE = 1
@@ -22,22 +19,34 @@ _LAST_PRIORITY = -1000
 _signals: int | None = None
 
 
+# The latest closed clients with a failed send that the application had not seen.
+_lossy: deque[Handle] = deque(maxlen=1000)
+
+
+def watch(client: Handle) -> None:
+    if client.unseen_failure():
+        _lossy.append(client)
+
+
 def install(close: Callable[[], None], flush: Callable[[], None]) -> None:
     """`close` runs at exit. `flush` runs in another thread, when multiprocessing terminates this process."""
-    if not multiprocessing.parent_process():
+    multiprocessing = sys.modules.get("multiprocessing")
+    if not multiprocessing or not multiprocessing.parent_process():
         atexit.register(_fail_after_finalization)
         atexit.register(close)
         return
     # Such a process can end without running atexit handlers.
     atexit.register(close)
-    multiprocessing.util.Finalize(None, close, exitpriority=0)
-    multiprocessing.util.Finalize(None, _fail_now, exitpriority=_LAST_PRIORITY)
+    from multiprocessing.util import Finalize
+
+    Finalize(None, close, exitpriority=0)
+    Finalize(None, _fail_now, exitpriority=_LAST_PRIORITY)
     if multiprocessing.current_process().daemon:
         _flush_on_sigterm(flush)
 
 
 def _has_lost_records() -> bool:
-    if _runtime.forked or not (error := PROCESS_FAILURES.unseen()):
+    if not (error := next(filter(None, map(Handle.unseen_failure, _lossy.copy())), None)):
         return False
     log.error("exiting with code %d, because a record was not stored: %s", _FAILURE, error)
     return True
@@ -47,10 +56,12 @@ def _fail_after_finalization() -> None:
     """An atexit handler cannot set the exit code. One of the C library can, after Python has flushed its files."""
     if _has_lost_records():
         try:
+            import ctypes
+
             libc = ctypes.CDLL(None)
             if libc["__cxa_atexit"](libc["_exit"], ctypes.c_void_p(_FAILURE), None) == 0:
                 return
-        except (AttributeError, OSError, TypeError):
+        except (AttributeError, ImportError, OSError, TypeError):
             pass
         _exit(_FAILURE)
 
@@ -70,7 +81,7 @@ def _exit(code: int) -> None:
 def _flush_on_sigterm(flush: Callable[[], None]) -> None:
     """A pool ends its processes with SIGTERM, also after their tasks have succeeded.
 
-    A thread handles the signal, because the main thread may be blocked, or may hold a producer's lock.
+    A thread handles the signal, because the main thread may be blocked.
     """
     global _signals
     is_main = threading.current_thread() is threading.main_thread()

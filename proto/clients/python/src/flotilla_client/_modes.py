@@ -4,26 +4,27 @@ Shared code consists of coroutines that wait through a `Mode`. `BLOCKING` blocks
 `complete` can run such a coroutine without an event loop.
 """
 
-import asyncio
 import inspect
+import math
 import queue
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from . import _check, _clock, _runtime
+from ._native import Call
+
+if TYPE_CHECKING:
+    import asyncio
 
 T = TypeVar("T")
 Condition = Callable[[], object]
 
-# How long asyncio code that never has to wait may run before it yields to other tasks.
-_TIME_SLICE = 0.005
-# Python runs a signal handler only when the main thread wakes. A signal does not wake it if another thread receives the
-# signal, or if it arrives just before the main thread blocks.
-_SIGNAL_CHECK_INTERVAL = 1
+# A signal does not interrupt the wait for a native call, so the main thread wakes this often.
+_MAIN_THREAD_WAIT_MAX = 0.05
+_WAIT_MAX = 3600
 
 
 class NotAwaitedError(TypeError):
@@ -38,34 +39,25 @@ class Signal:
     def __init__(self) -> None:
         self.waiters: dict[Callable[[], None], bool] = {}
 
-    def notify(self, count: int | None = None) -> None:
-        if self.waiters:
-            for wake in list(self.waiters)[:count]:
-                if self.waiters.pop(wake, False):
-                    wake()
+    def notify(self) -> None:
+        for wake in list(self.waiters):
+            if self.waiters.pop(wake, False):
+                wake()
+
+
+def deadline_in(timeout: float | None) -> float:
+    return math.inf if timeout is None else _clock.monotonic() + timeout
 
 
 class Mode(ABC):
     async def until(self, signal: Signal, condition: Condition, timeout: float | None = None) -> bool:
         """Waits for a condition whose changes `signal` announces. Returns False after the timeout."""
-        deadline = None if timeout is None else _clock.monotonic() + timeout
+        deadline = deadline_in(timeout)
         while not condition():
-            _runtime.check_fork()
-            left = None if deadline is None else deadline - _clock.monotonic()
-            if left is not None and left <= 0:
+            if (left := deadline - _clock.monotonic()) <= 0:
                 return False
-            await self._wait(signal, condition, left)
+            await self._sleep(signal, condition, left)
         return True
-
-    async def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Runs a coroutine on the I/O thread, and cancels it if the caller is interrupted."""
-        future, done = asyncio.run_coroutine_threadsafe(coroutine, _runtime.loop()), Signal()
-        try:
-            future.add_done_callback(lambda _: done.notify())
-            await self.until(done, future.done)
-            return future.result()
-        finally:
-            future.cancel()
 
     def check_callback(self, what: str, function: object, *parameters: str) -> None:
         if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
@@ -75,6 +67,10 @@ class Mode(ABC):
                 inspect.signature(function, follow_wrapped=False).bind(*parameters)
         except TypeError as error:
             raise TypeError(f"{what} cannot be called as {what}({', '.join(parameters)}): {error}") from None
+
+    @abstractmethod
+    async def wait(self, call: Any, deadline: float = math.inf) -> Any:
+        """Returns the result of a native method. An interruption cancels it, and so does `TimeoutError` at the deadline."""
 
     @abstractmethod
     def caller(self) -> object:
@@ -89,11 +85,11 @@ class Mode(ABC):
         """Lets other tasks run, and a cancellation arrive, in a loop that may never wait."""
 
     @abstractmethod
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
+    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
         """Runs application code concurrently. Returns its task if it can be cancelled."""
 
     @abstractmethod
-    async def _wait(self, signal: Signal, condition: Condition, timeout: float | None) -> None:
+    async def _sleep(self, signal: Signal, condition: Condition, timeout: float) -> None:
         """Waits for one notification, unless the condition holds once the waiter is registered."""
 
 
@@ -104,6 +100,18 @@ class Blocking(Mode):
         super().check_callback(what, function, *parameters)
         if inspect.iscoroutinefunction(function):
             raise _check.wrong_type(what, function, self._EXPECTED)
+
+    async def wait(self, call: Any, deadline: float = math.inf) -> Any:
+        if type(call) is not Call:
+            return call
+        longest = _MAIN_THREAD_WAIT_MAX if threading.get_ident() == threading.main_thread().ident else _WAIT_MAX
+        try:
+            while (result := call.wait(min(longest, deadline - _clock.monotonic()))) is call:
+                if _clock.monotonic() >= deadline:
+                    raise TimeoutError
+            return result
+        finally:
+            call.cancel()
 
     async def resolve(self, result: object) -> object:
         if inspect.iscoroutine(result):
@@ -120,7 +128,7 @@ class Blocking(Mode):
     def spawn(self, coroutine: Coroutine[Any, Any, None]) -> None:
         threading.Thread(target=complete, args=(coroutine,), name="flotilla-handler", daemon=True).start()
 
-    async def _wait(self, signal: Signal, condition: Condition, timeout: float | None) -> None:
+    async def _sleep(self, signal: Signal, condition: Condition, timeout: float) -> None:
         woken: queue.SimpleQueue[None] = queue.SimpleQueue()
 
         def wake() -> None:
@@ -130,84 +138,12 @@ class Blocking(Mode):
         try:
             if not condition():
                 with suppress(queue.Empty):
-                    woken.get(timeout=min(timeout or _SIGNAL_CHECK_INTERVAL, _SIGNAL_CHECK_INTERVAL))
+                    woken.get(timeout=min(timeout, _runtime.SIGNAL_CHECK_INTERVAL))
         finally:
             signal.waiters.pop(wake, None)
-
-
-class Async(Mode):
-    def __init__(self) -> None:
-        self._yield_at = 0.0
-        self._signal_checks = _SignalChecks()
-
-    def caller(self) -> object:
-        return asyncio.current_task()
-
-    async def resolve(self, result: object) -> object:
-        return await result if inspect.isawaitable(result) else result
-
-    async def checkpoint(self) -> None:
-        if _clock.monotonic() >= self._yield_at:
-            await asyncio.sleep(0)
-            self._yield_at = _clock.monotonic() + _TIME_SLICE
-
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        return asyncio.create_task(coroutine)
-
-    async def _wait(self, signal: Signal, condition: Condition, timeout: float | None) -> None:
-        loop, thread, woken = asyncio.get_running_loop(), threading.get_ident(), asyncio.Event()
-
-        def wake() -> None:
-            if self is IO and threading.get_ident() == thread:
-                woken.set()
-            else:
-                with suppress(RuntimeError):  # The application has closed its loop.
-                    loop.call_soon_threadsafe(woken.set)
-
-        timer = None if timeout is None else self._start_timer(timeout, wake)
-        signal.waiters[wake] = True
-        try:
-            if not condition():
-                await (self._signal_checks.during(woken) if thread == threading.main_thread().ident else woken.wait())
-        finally:
-            signal.waiters.pop(wake, None)
-            if timer:
-                timer.cancel()
-
-    def _start_timer(self, timeout: float, wake: Callable[[], None]) -> asyncio.TimerHandle | Future[None]:
-        if self is IO or not _clock.is_patched():
-            return asyncio.get_running_loop().call_later(timeout, wake)
-        # The timers of the application's loop may be frozen.
-        timer = asyncio.run_coroutine_threadsafe(asyncio.sleep(timeout), _runtime.loop())
-        timer.add_done_callback(lambda _: wake())
-        return timer
-
-
-class _SignalChecks:
-    """Wakes the main thread's event loop periodically, with one timer for all waits."""
-
-    def __init__(self) -> None:
-        self._waits = 0
-        self._scheduled_on: asyncio.AbstractEventLoop | None = None
-
-    async def during(self, event: asyncio.Event) -> None:
-        self._waits += 1
-        try:
-            if self._scheduled_on is not asyncio.get_running_loop():
-                self._schedule()
-            await event.wait()
-        finally:
-            self._waits -= 1
-
-    def _schedule(self) -> None:
-        self._scheduled_on = asyncio.get_running_loop() if self._waits else None
-        if self._scheduled_on:
-            self._scheduled_on.call_later(_SIGNAL_CHECK_INTERVAL, self._schedule)
 
 
 BLOCKING = Blocking()
-# For code on the I/O thread.
-IO = Async()
 
 
 def complete(coroutine: Coroutine[Any, Any, T]) -> T:

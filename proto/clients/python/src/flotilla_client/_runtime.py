@@ -1,85 +1,95 @@
-"""The I/O thread, which runs the network code of all clients of a process.
+"""The thread that passes the events of all native clients to Python: log messages, spans, notices and wake-ups."""
 
-It also serves the asyncio API, so that heartbeats and lease extensions continue while the application blocks its loop.
-"""
-
-import asyncio
 import contextvars
+import functools
 import logging
 import os
 import sys
 import threading
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager
-from typing import Any, TypeVar, TypeVarTuple
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from . import _clock, _fork
-from ._errors import ClosedError, UnsupportedError
+from . import _native, _tracing
+from ._errors import UnsupportedError
+
+if TYPE_CHECKING:
+    import asyncio
 
 T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
+# Python runs a signal handler only when the main thread wakes, and another thread may have received the signal.
+SIGNAL_CHECK_INTERVAL = 1
 _UNPATCHED_MODULES = ("threading", "thread", "socket", "select", "selectors", "queue")
 
 log = logging.getLogger("flotilla_client")
-# Whether this process is the child of a fork, and cannot use gRPC.
-forked = False
-# The clients that are not closed.
-clients: set[object] = set()
-# Whether a client was created since the last wait for gRPC's shutdown.
-_has_connected = False
-_is_fork_safe = False
-_lock = threading.Lock()
-_loop: asyncio.AbstractEventLoop | None = None
 
 
-def check_fork() -> None:
-    """Must precede any lock or wait, because a forked child has none of the threads that would end it."""
-    if forked:
-        raise ClosedError(
-            "this process was forked while its parent had an open client or another gRPC channel, which gRPC does not support; "
-            'close these before the fork, connect only after it, or use multiprocessing.set_start_method("spawn")'
-        )
+class Dispatcher:
+    def __init__(self) -> None:
+        self.events = _native.Events()
+        # What the event loops are waiting for, by the token of the native call.
+        self.sleepers: dict[int, asyncio.Future[None]] = {}
+        # The functions that receive the notices of workers.
+        self.workers: dict[int, Callable[[str, bytes, Any], None]] = {}
+        self._lock = threading.RLock()
+        threading.Thread(target=self._run, name="flotilla-events", daemon=True).start()
+
+    def drain(self) -> None:
+        """Returns once the events so far are handled, so that a call's warnings precede its result."""
+        with self._lock:
+            while event := self.events.pop():
+                if event[0] == "log":
+                    (log.error if event[1] else log.warning)("%s", event[2])
+                elif event[0] == "span":
+                    _tracing.record(event[1])
+                elif receive := self.workers.get(event[0]):
+                    receive(*event[1:])
+
+    def _run(self) -> None:
+        while True:
+            tokens = self.events.wait(SIGNAL_CHECK_INTERVAL)
+            woken: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
+            if not tokens:
+                woken = {sleeper.get_loop(): [] for sleeper in self.sleepers.copy().values()}
+            for sleeper in filter(None, map(self.sleepers.get, tokens)):
+                woken.setdefault(sleeper.get_loop(), []).append(sleeper)
+            for loop, sleepers in woken.items():
+                with suppress(RuntimeError):  # The application has closed its loop.
+                    loop.call_soon_threadsafe(wake, *sleepers)
+            try:
+                self.drain()
+            except Exception:
+                sys.excepthook(*sys.exc_info())
 
 
-def add_client(client: object) -> None:
-    global _has_connected
-    _clock.check_running()
-    loop()
-    _has_connected = True
-    clients.add(client)
+def wake(*sleepers: "asyncio.Future[None]") -> None:
+    for sleeper in sleepers:
+        if not sleeper.done():
+            sleeper.set_result(None)
 
 
-def _check_patches() -> None:
-    """gRPC's threads block in C, which would block all green threads."""
+_creation = threading.RLock()
+
+
+def dispatcher() -> Dispatcher:
+    """Returns that of this process, which starts on first use."""
+    with _creation:
+        return _dispatcher()
+
+
+_dispatcher = functools.cache(Dispatcher)
+
+
+def check_patches() -> None:
+    """The native module blocks in C, which would block all green threads."""
     for library, module, query in (("gevent", "monkey", "is_module_patched"), ("eventlet", "patcher", "is_monkey_patched")):
         is_patched = getattr(sys.modules.get(f"{library}.{module}"), query, None)
         if is_patched and any(map(is_patched, _UNPATCHED_MODULES)):
             raise UnsupportedError(
-                f"{library} has patched the standard library, but gRPC requires native threads and sockets; "
+                f"{library} has patched the standard library, but the client requires native threads; "
                 "use threads (gunicorn --worker-class gthread) or asyncio instead"
             )
-
-
-def loop() -> asyncio.AbstractEventLoop:
-    """Returns the I/O thread's event loop, which starts on first use."""
-    global _loop
-    check_fork()
-    _check_patches()
-    if _loop is None:
-        with _lock:
-            if _loop is None:
-                created = asyncio.new_event_loop()
-                if isinstance(created, asyncio.BaseEventLoop):  # uvloop reads its clock in C.
-                    created.time = _clock.monotonic  # type: ignore[method-assign]
-                threading.Thread(target=created.run_forever, name="flotilla-io", daemon=True).start()
-                _loop = created
-    return _loop
-
-
-def post(function: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
-    """Calls a function on the I/O thread, outside the caller's trace context."""
-    loop().call_soon_threadsafe(function, *arguments, context=contextvars.Context())
 
 
 @contextmanager
@@ -93,53 +103,12 @@ def bound(variable: contextvars.ContextVar[T], value: T) -> Iterator[None]:
         variable.set(previous)  # `reset` would raise if the garbage collector ends an abandoned coroutine.
 
 
-class Tasks:
-    """The background tasks of one object, on the I/O thread."""
-
-    def __init__(self, on_error: Callable[[BaseException], object] = log.error) -> None:
-        self._on_error = on_error
-        self._running: set[asyncio.Task[None]] = set()
-        self._closed = False
-
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        task = asyncio.create_task(coroutine, context=contextvars.Context())
-        self._running.add(task)
-        task.add_done_callback(self._finished)
-        if self._closed:
-            task.cancel()
-        return task
-
-    def cancel(self) -> None:
-        self._closed = True
-        for task in self._running:
-            task.cancel()
-
-    async def close(self) -> None:
-        self.cancel()
-        await asyncio.gather(*self._running, return_exceptions=True)
-
-    def _finished(self, task: asyncio.Task[None]) -> None:
-        self._running.discard(task)
-        if not task.cancelled() and (error := task.exception()):
-            self._on_error(error)
-
-
-def _before_fork() -> None:
-    global _has_connected, _is_fork_safe
-    _is_fork_safe = False
-    if _loop is not None and not clients and not forked:
-        if _has_connected:
-            _has_connected = False
-            _fork.await_grpc_shutdown()
-        _is_fork_safe = not _fork.is_grpc_running()
-
-
 def _after_fork() -> None:
-    global forked, _lock, _loop
-    if _is_fork_safe and not clients:
-        _loop = None
-    forked, _lock = _loop is not None, threading.Lock()
+    global _creation
+    _native.forked()
+    _creation = threading.RLock()
+    _dispatcher.cache_clear()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_before_fork, after_in_child=_after_fork)
+    os.register_at_fork(after_in_child=_after_fork)

@@ -1,31 +1,20 @@
-"""A client's connections, and the lifetime of everything that uses them."""
+"""A client, and the lifetime of everything that it creates."""
 
-import asyncio
 import functools
+import math
 import os
 import sys
 import threading
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, TypeVarTuple
+from typing import Any, ClassVar
 
-from . import _clock, _exit, _runtime
+from . import _check, _clock, _exit, _native, _runtime, _tracing
 from ._errors import ClosedError
-from ._modes import BLOCKING, Mode, Signal, complete
-from ._net.retry import RANDOM
-from ._net.routes import Routes
-from ._net.settings import Settings
-from ._net.transport import Transport
+from ._modes import BLOCKING, Mode, Signal, complete, deadline_in
 from ._options import ClientOptions
-from ._produce.outcomes import PROCESS_FAILURES, Outcomes
-from ._runtime import Tasks, log
-
-if TYPE_CHECKING:
-    from ._queue.dispatcher import Dispatcher
-
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
+from ._runtime import log
 
 # How long a step of closing waits for an unavailable cluster.
 CLOSE_TIMEOUT = 10.0
@@ -34,45 +23,55 @@ _CLOSING: ContextVar[object] = ContextVar("flotilla_closing", default=None)
 
 
 def flush_timeout(cause: BaseException | None) -> float | None:
-    """How long closing waits for sent records. Their delivery timeout also applies."""
-    return CLOSE_TIMEOUT if isinstance(cause, KeyboardInterrupt | asyncio.CancelledError) else None
+    """How long closing waits for sent records after Ctrl-C or a cancellation. Their delivery timeout also applies."""
+    return None if isinstance(cause, Exception | SystemExit | None) else CLOSE_TIMEOUT
 
 
-class Resource(ABC):
-    """An object that is opened once, and closed by the application, by its client or at exit."""
+def is_failure(cause: BaseException | None) -> bool:
+    """Whether closing either raises its own error, or the propagating exception already fails the program."""
+    return cause.code not in (None, 0) if isinstance(cause, SystemExit) else isinstance(cause, Exception | None)
+
+
+class Resource:
+    """A native object that is opened once, and closed by the application, by its client or at exit."""
 
     kind: ClassVar[str]
+    closed = False
 
-    def __init__(self, session: "Session") -> None:
+    def __init__(self, session: "Session", arguments: Mapping[str, object]) -> None:
         self.session = session
-        self.closed = False
-        self.opened = False
         self.check()
+        self.handle: _native.Handle = session.handle.call(self.kind.replace(" ", "_"), arguments)
 
     def check(self) -> None:
-        _runtime.check_fork()
         if self.closed or self.session.closed:
             raise ClosedError(f"the {'client' if self.session.closed else self.kind} is closed; create a new one")
 
-    async def open(self) -> None:
+    async def call(self, method: str, /, **arguments: object) -> Any:
         self.check()
-        if not self.opened:
-            await self.session.call(self._open)
-            self.opened = True
+        return await self.request(method, arguments)
+
+    async def request(self, method: str, arguments: dict[str, object] | None = None, deadline: float = math.inf) -> Any:
+        """Calls a native method, even during `close`."""
+        if traceparent := _tracing.traceparent():
+            arguments = {**(arguments or {}), "traceparent": traceparent}
+        try:
+            return await self.session.mode.wait(self.handle.call(method, arguments), deadline)
+        finally:
+            _runtime.dispatcher().drain()
 
     async def enter(self) -> None:
-        """Like `open`, for a caller that gets no object to close if this fails."""
+        """Opens the object for a caller that gets nothing to close if this fails."""
         try:
-            await self.open()
+            await self.call("open")
         except BaseException as error:
             await self.close(error)
             raise
 
     async def close(self, cause: BaseException | None = None) -> None:
         """`cause` is the exception that is propagating. A failure to close is then logged, so that it does not hide it."""
-        if self.closed or _runtime.forked:
+        if self.closed or self.session.is_disconnected or self.handle.is_inherited():
             return
-        self.session.check_not_interrupted()
         try:
             await self._close(cause)
         except Exception as error:
@@ -83,56 +82,32 @@ class Resource(ABC):
             self.closed = True
             self.session.resources.discard(self)
 
-    def is_interrupted(self) -> bool:
-        """Whether the caller is a signal handler that has interrupted code with a lock that the I/O thread needs."""
-        return False
-
-    def prepare_close(self) -> None:  # noqa: B027
+    def prepare_close(self) -> None:
         """Called on all resources of a closing client, before it waits for any of them."""
 
-    async def _open(self) -> None:  # noqa: B027
-        """Runs on the I/O thread, and again if it was cancelled."""
-
-    @abstractmethod
     async def _close(self, cause: BaseException | None) -> None:
-        """Runs on the application's side."""
+        self.closed = True
+        await self.request("close")
 
 
 class Session(Resource):
     kind = "client"
 
     def __init__(self, mode: Mode, endpoints: str | Iterable[str] | None, options: ClientOptions) -> None:
-        super().__init__(self)
-        self.mode = mode
-        self.transport = Transport(Settings(endpoints, options))
-        self.routes = Routes(self.transport)
-        self.outcomes = Outcomes()
+        _clock.check_running()
+        _runtime.check_patches()
+        environment = {name: os.environ[name] for name in os.environ if name.startswith(("FLOTILLA_", "XDG_CONFIG_HOME"))}
+        arguments = {**_check.keywords(options, ClientOptions), "endpoints": endpoints, "environment": environment}
+        self.session, self.mode = self, mode
+        self.handle = _native.Handle(arguments, _runtime.dispatcher().events)
+        self.is_disconnected = False
         self.resources: set[Resource] = set()
         # The workers that can still settle jobs. A closed client stays connected for them.
         self.settling: set[Resource] = set()
-        # Those of the running workers and receivers, in which a transaction finds the leases of jobs.
-        self.dispatchers: set[Dispatcher] = set()
-        self._tasks = Tasks()
         # Never released. Of concurrent calls to `close`, the one that acquires it commits and flushes.
         self._first_closer = threading.Lock()
         self._became_closed = Signal()
-        _runtime.add_client(self)
-        _runtime.post(lambda: self._tasks.spawn(self.routes.run()))
-        _open_sessions().add(self)
-
-    async def call(self, function: Callable[[*Arguments], Coroutine[Any, Any, T]], *arguments: *Arguments) -> T:
-        """Calls a coroutine function on the I/O thread."""
-        self.check()
-        return await self.mode.run(function(*arguments))
-
-    def check_not_interrupted(self) -> None:
-        if any(resource.is_interrupted() for resource in list(self.resources)):
-            raise RuntimeError(
-                "a signal handler that has interrupted send cannot close, flush or commit; call sys.exit() or set a flag"
-            )
-
-    async def _open(self) -> None:
-        await self.routes.bootstrap()
+        _connected_sessions().add(self)
 
     async def _close(self, cause: BaseException | None) -> None:
         failure: BaseException | None = None
@@ -149,59 +124,71 @@ class Session(Resource):
         for resource in list(self.resources):
             resource.prepare_close()
         await close_all("worker")
-        if not self._first_closer.acquire(blocking=False) and _CLOSING.get() is not self:
-            try:
+        try:
+            if not self._first_closer.acquire(blocking=False) and _CLOSING.get() is not self:
                 # The wait is limited because the event loop of the first call may have ended.
                 await self.mode.until(self._became_closed, lambda: self.closed, 3 * CLOSE_TIMEOUT)
-            except BaseException as error:
-                failure = failure or error
-        with _runtime.bound(_CLOSING, self):
-            # Handlers and rebalance callbacks can still send, so producers are last. A consumer waits for them.
-            for kind in ("transactional producer", "reader", "receiver", "consumer", "producer"):
-                await close_all(kind)
+            with _runtime.bound(_CLOSING, self):
+                # Handlers and rebalance callbacks can still send, so producers are last.
+                for kind in ("transactional producer", "reader", "receiver", "consumer"):
+                    await close_all(kind)
+            with suppress(TimeoutError, ClosedError):
+                await self.request("drain", deadline=deadline_in(flush_timeout(failure or cause)))
+        except BaseException as error:
+            failure = failure or error
         self.closed = True
         self._became_closed.notify()
-        _open_sessions().discard(self)
-        await self.disconnect_if_unused(self.mode)
-        if failure:
+        self.disconnect_if_unused()
+        # A failure that is only logged remains unseen, so that the exit code reports it.
+        unseen = self.handle.report_failure() if is_failure(failure or cause) else self.handle.unseen_failure()
+        if failure and unseen:
+            log.error("failed to close the producers: %s", unseen)
+        if failure := failure or unseen:
             raise failure
 
-    async def disconnect_if_unused(self, mode: Mode) -> None:
-        if self.closed and not self.settling:
-            await mode.run(self._disconnect())
-
-    async def _disconnect(self) -> None:
-        await self._tasks.close()
-        await self.transport.close()
-        _runtime.clients.discard(self)
+    def disconnect_if_unused(self) -> None:
+        if self.closed and not self.settling and not self.is_disconnected:
+            self.is_disconnected = True
+            self.handle.disconnect()
+            _runtime.dispatcher().drain()
+            _connected_sessions().discard(self)
+            _exit.watch(self.handle)
 
 
 @functools.cache
-def _open_sessions() -> set[Session]:
+def _connected_sessions() -> set[Session]:
     _exit.install(_close_at_exit, _flush_before_termination)
     return set()
 
 
 def _close_at_exit() -> None:
-    for session in list(_open_sessions()):
+    for session in list(_connected_sessions()):
         session.mode = BLOCKING  # The application's event loop has ended.
         complete(session.close(getattr(sys, "last_value", None) or SystemExit()))
 
 
 def _flush_before_termination() -> None:
-    deadline = _clock.monotonic() + CLOSE_TIMEOUT
-    for session in list(_open_sessions()):
-        for batch in session.outcomes.pending.copy():
-            if not complete(BLOCKING.until(batch.finished, batch.is_done, deadline - _clock.monotonic())):
-                log.error("the process was terminated before the records for %s were acknowledged", batch.target)
+    deadline = deadline_in(CLOSE_TIMEOUT)
+    try:
+        for session in list(_connected_sessions()):
+            complete(BLOCKING.wait(session.handle.call("drain"), deadline))
+    except TimeoutError:
+        log.error("the process was terminated before its records were acknowledged")
 
 
-def _after_fork() -> None:
-    """The child has its own exit handlers, exit code and jitter."""
-    _open_sessions.cache_clear()
-    PROCESS_FAILURES.clear()
-    RANDOM.seed()
+_paused: list[object] = []
+
+
+def _before_fork() -> None:
+    if _connected_sessions.cache_info().currsize:
+        _paused.extend(session.handle.pause() for session in list(_connected_sessions()))
+
+
+def _after_fork_in_child() -> None:
+    """The child has its own clients and exit handlers."""
+    _paused.clear()
+    _connected_sessions.cache_clear()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+    os.register_at_fork(before=_before_fork, after_in_parent=_paused.clear, after_in_child=_after_fork_in_child)

@@ -1,14 +1,14 @@
 """The values that the application sends and receives."""
 
 import json
-import math
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import KW_ONLY, dataclass, field
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 from typing import Any, Literal, NamedTuple
 
-from . import _clock, _tracing
+from . import _native, _tracing
 from ._errors import InvalidArgumentError
 
 Data = bytes | bytearray | memoryview | str
@@ -40,6 +40,10 @@ ROUTING_KEY = "routing-key"
 
 def address_of(job: "Receipt | Record | JobStatus") -> str:
     return f"{job.topic}/{job.partition}@{job.offset}"
+
+
+def to_datetime(milliseconds: int) -> datetime:
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=milliseconds)
 
 
 class TopicPartition(NamedTuple):
@@ -138,7 +142,14 @@ class Record:
 
     def process_span(self) -> AbstractContextManager[None]:
         """Runs a `with` block in a span, in the record's OpenTelemetry context. A worker does this for its handler."""
-        return _tracing.process_span(self.topic, self.partition, self.offset, self._group, self.headers)
+        return _tracing.process_span(self, self.headers)
+
+
+class LeaseState(NamedTuple):
+    """Stands for the lease in a job that is constructed or copied."""
+
+    is_lost: bool = False
+    is_cancelled: bool = False
 
 
 @dataclass(slots=True)
@@ -146,23 +157,21 @@ class Job(Record):
     """A record that is leased to a worker. `attempt` is the number of failed attempts plus one."""
 
     attempt: int = field(default=1, kw_only=True)
-    _expires: float = field(default=math.inf, init=False, repr=False, compare=False)
-    _cancel_requested: bool = field(default=False, init=False, repr=False, compare=False)
-    _lost_delivery: tuple[str, bytes] | None = field(default=None, init=False, repr=False, compare=False)
+    _lease: _native.Lease | LeaseState = field(default=LeaseState(), init=False, repr=False, compare=False)
 
     @property
     def lease_lost(self) -> bool:
         """Whether another worker may have received the record. A long-running handler should check this and stop."""
-        return _clock.monotonic() >= self._expires
+        return self._lease.is_lost
 
     @property
     def cancel_requested(self) -> bool:
         """Whether the job has been cancelled, so its handler may stop. Any outcome except an acknowledgement cancels it."""
-        return self._cancel_requested
+        return self._lease.is_cancelled
 
     def process_span(self) -> AbstractContextManager[None]:
         """Runs a `with` block in a span, in the job's OpenTelemetry context. A worker does this for its handler."""
-        return _tracing.process_span(self.topic, self.partition, self.offset, self._group, self.headers, self.attempt)
+        return _tracing.process_span(self, self.headers, self.attempt)
 
 
 Jobs = Job | Iterable[Job]
@@ -458,3 +467,9 @@ class DeadLetter:
 
 
 JobPosition = str | Receipt | Record | JobStatus | DeadLetter | tuple[int, int]
+
+# The native module's results that the application does not see.
+DeadLetterFailure = SimpleNamespace
+DeadLetterProgress = SimpleNamespace
+Rebalance = SimpleNamespace
+Span = SimpleNamespace

@@ -8,17 +8,15 @@ Open an object with `async with` or `await`. Otherwise it opens on first use. A 
 and a cancelled `poll` or `receive` has consumed none.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable, Iterator, Mapping
 from datetime import datetime
 from functools import cached_property
-from typing import Any, Generic, Literal, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack
 
-from . import _check, _schedules, _topics
-from ._consume import offsets as _offsets
-from ._consume.consumer import ConsumerCore
-from ._consume.poller import Poller
-from ._consume.reader import ReaderCore
-from ._modes import Async
+from . import _arguments, _check, _native, _tracing
+from ._asyncio import ASYNC
+from ._consumers import ConsumerCore, Poller, ReaderCore, ReceiverCore
+from ._modes import deadline_in
 from ._options import (
     ClientOptions,
     ConsumerOptions,
@@ -32,19 +30,8 @@ from ._options import (
     TransactionOptions,
     WorkerOptions,
 )
-from ._produce.batch import Batch
-from ._produce.producer import ProducerCore
-from ._produce.record import Prepared
-from ._queue import admin as _groups
-from ._queue import dead_letters as _dead_letters
-from ._queue import jobs as _jobs
-from ._queue import leases as _leases
-from ._queue import queues as _queues
-from ._queue.receiver import ReceiverCore
-from ._queue.worker import WorkerCore
+from ._producer import HANDLER_SENDS, ProducerCore, TransactionalCore, TransactionCore, batch_fields, encode_job
 from ._session import Resource, Session
-from ._transactions.producer import TransactionalCore
-from ._transactions.transaction import TransactionCore
 from ._types import (
     Cancellation,
     Changed,
@@ -73,6 +60,9 @@ from ._types import (
     address_of,
 )
 
+if TYPE_CHECKING:
+    from ._worker.worker import WorkerCore
+
 __all__ = [
     "Client",
     "Consumer",
@@ -89,7 +79,7 @@ __all__ = [
 
 _R = TypeVar("_R", bound=Resource)
 _P = TypeVar("_P", bound=Poller)
-_W = TypeVar("_W", bound=ProducerCore)
+_W = TypeVar("_W", bound=ProducerCore | TransactionCore)
 _S = TypeVar("_S", bound=ReceiverCore | TransactionCore)
 
 
@@ -99,7 +89,7 @@ def connect(endpoints: str | Iterable[str] | None = None, **options: Unpack[Clie
     `endpoints` lists some of the nodes as HOST:PORT, in a list or separated by commas. The default is FLOTILLA_ENDPOINTS,
     or else 127.0.0.1:7401. The prefix https:// enables TLS with the system's CAs.
     """
-    return Client(Session(Async(), endpoints, options))
+    return Client(Session(ASYNC, endpoints, options))
 
 
 class _Closeable(Generic[_R]):
@@ -139,17 +129,15 @@ class Client(_Closeable[Session]):
 
     async def list_queues(self) -> list[QueueOverview]:
         """Returns the queue groups by name, with their depth, rates and last error."""
-        return await self._core.call(_queues.list_all, self._core)
+        return await self._core.call("list_queues")
 
     @cached_property
     def _queue_producer(self) -> "Producer":
-        producer = self.producer()
-        producer._core.declare_jobs()
-        return producer
+        return Producer(ProducerCore(self._core, {"sends_jobs": True}))
 
     def producer(self, **options: Unpack[ProducerOptions]) -> "Producer":
         """Creates a producer. Reuse it, because batching and ordering are per producer. See `ProducerOptions`."""
-        return Producer(ProducerCore(self._core, options))
+        return Producer(ProducerCore(self._core, _check.keywords(options, ProducerOptions)))
 
     def transactional_producer(self, transactional_id: str, **options: Unpack[TransactionOptions]) -> "TransactionalProducer":
         """Takes over a transactional ID: fences its previous producer, and aborts that one's transaction.
@@ -175,6 +163,8 @@ class Client(_Closeable[Session]):
         **options: Unpack[WorkerOptions],
     ) -> "Worker":
         """Creates a worker of a queue group, which starts with `Worker.run`. See `WorkerOptions`."""
+        from ._worker.worker import WorkerCore  # Slow to import.
+
         return Worker(WorkerCore(self._core, topics, group, handler, options))
 
     async def work(
@@ -186,7 +176,7 @@ class Client(_Closeable[Session]):
         **options: Unpack[WorkerOptions],
     ) -> None:
         """Creates a `Worker` and runs it."""
-        await WorkerCore(self._core, topics, group, handler, options).run()
+        await self.worker(topics, group=group, handler=handler, **options).run()
 
     def receiver(
         self, topics: str | Iterable[str], *, group: str | None = None, **options: Unpack[ReceiverOptions]
@@ -200,31 +190,33 @@ class Client(_Closeable[Session]):
         With `exist_ok`, an existing topic is returned unchanged. A given setting that differs causes a warning, or
         `AlreadyExistsError` if records could be lost or repeated.
         """
-        return await self._core.call(_topics.create, self._core, topic, exist_ok, options)
+        return await self._core.call("create_topic", topic=topic, exist_ok=exist_ok, **_check.keywords(options, TopicOptions))
 
     async def describe_topic(self, topic: str) -> Topic:
         """Returns a topic, or raises `NotFoundError`."""
-        return await self._core.call(_topics.describe, self._core, topic)
+        return await self._core.call("describe_topic", topic=topic)
 
     async def list_topics(self) -> list[Topic]:
         """Returns all topics that the caller may describe."""
-        return await self._core.call(_topics.list_all, self._core)
+        return await self._core.call("list_topics")
 
     async def update_topic(
         self, topic: str, *, dry_run: bool = False, confirm: Confirm = False, **options: Unpack[TopicOptions]
     ) -> Topic:
         """Changes the given settings. Adding partitions changes the mapping of keys to partitions."""
-        return await self._core.call(_topics.update, self._core, topic, options, dry_run, confirm)
+        return await self._core.call(
+            "update_topic", topic=topic, **_arguments.change(dry_run, confirm), **_check.keywords(options, TopicOptions)
+        )
 
     async def delete_topic(
         self, topic: str, *, missing_ok: bool = False, dry_run: bool = False, confirm: Confirm = False
     ) -> Changed:
         """Deletes a topic and all its records. Its queue groups, dead letters, offsets and schedules need `confirm`."""
-        return await self._core.call(_topics.delete, self._core, topic, missing_ok, dry_run, confirm)
+        return await self._core.call("delete_topic", topic=topic, missing_ok=missing_ok, **_arguments.change(dry_run, confirm))
 
     async def list_offsets(self, topic: str, at: Literal["earliest", "latest"] | datetime = "latest") -> dict[int, int]:
         """Returns the offset in each partition at which a read-committed reader with this `start` would begin."""
-        return await self._core.call(_offsets.of_topic, self._core, topic, at)
+        return await self._core.call("list_offsets", topic=topic, at=at)
 
     async def configure_queue_group(
         self,
@@ -236,25 +228,31 @@ class Client(_Closeable[Session]):
         **options: Unpack[QueueGroupOptions],
     ) -> QueueGroup:
         """Creates a queue group in these topics if necessary, and changes the given settings. See `QueueGroupOptions`."""
-        return await self._core.call(_groups.configure, self._core, _check.topics(topics), group, options, dry_run, confirm)
+        return await self._core.call(
+            "configure_queue_group",
+            topics=topics,
+            group=group,
+            **_arguments.change(dry_run, confirm),
+            **_check.keywords(options, QueueGroupOptions),
+        )
 
     async def describe_queue_group(self, group: str) -> QueueGroup:
         """Returns a queue group with its policy, or raises `NotFoundError`."""
-        return await self._core.call(_groups.describe, self._core, group)
+        return await self._core.call("describe_queue_group", group=group)
 
     async def queue_depth(self, topic: str | None = None, *, group: str | None = None) -> QueueDepth:
         """Counts a queue group's unsettled jobs. A single name is that of the group, and includes all its topics."""
-        return await self._core.call(_groups.depth, self._core, topic, group)
+        return await self._core.call("queue_depth", topic=topic, group=group)
 
     async def group_lag(self, group: str) -> dict[TopicPartition, int]:
         """Returns the number of records in each partition that a group has not committed or settled."""
-        return await self._core.call(_groups.lag, self._core, group)
+        return dict(await self._core.call("group_lag", group=group))
 
     async def list_dead_letters(
         self, topic: str, *, group: str | None = None, filter: str | None = None, limit: int | None = None
     ) -> list[DeadLetter]:
         """Returns the oldest dead letters that match a filter, such as "cause=REJECTED reason~timeout age<1h"."""
-        return await self._core.call(_dead_letters.list_all, self._core, topic, group, filter, limit)
+        return await self._core.call("list_dead_letters", topic=topic, group=group, filter=filter, limit=limit)
 
     async def replay_dead_letters(
         self,
@@ -270,26 +268,26 @@ class Client(_Closeable[Session]):
 
         With `republish`, they are appended to the topic for all groups. `rate` limits the records per second.
         """
-        letters = _dead_letters.snapshot(letters)
-        return await self._core.call(_dead_letters.replay, self._core, topic, group, letters, filter, republish, rate)
+        chosen = _arguments.letters(topic, group, letters, filter)
+        return _arguments.letters_done(await self._core.call("replay_dead_letters", republish=republish, rate=rate, **chosen))
 
     async def purge_dead_letters(
         self, topic: str, *, group: str | None = None, letters: Iterable[DeadLetter] | None = None, filter: str | None = None
     ) -> int:
         """Permanently deletes these dead letters, those that match a filter, or else all. Returns their number."""
-        letters = _dead_letters.snapshot(letters)
-        return await self._core.call(_dead_letters.purge, self._core, topic, group, letters, filter)
+        chosen = _arguments.letters(topic, group, letters, filter)
+        return _arguments.letters_done(await self._core.call("purge_dead_letters", **chosen))
 
     async def get_job(self, topic: str, position: JobPosition, *, group: str | None = None) -> JobStatus:
         """Returns the state of the job at an address, at a receipt's position or at (partition, offset), without a scan."""
-        return await self._core.call(_jobs.get, self._core, topic, group, position)
+        return await self._core.call("get_job", topic=topic, group=group, position=_arguments.position(position))
 
     async def retry_job(self, topic: str, position: JobPosition, *, group: str | None = None) -> JobState:
         """Runs a dead, retrying or delayed job now, only in this group, and returns the state that it had.
 
         A dead job starts again at its first attempt. A running or finished one raises `InvalidArgumentError`.
         """
-        return await self._core.call(_jobs.retry, self._core, topic, group, position)
+        return await self._core.call("retry_job", topic=topic, group=group, position=_arguments.position(position))
 
     def list_jobs(
         self,
@@ -307,14 +305,17 @@ class Client(_Closeable[Session]):
 
         Pages are requested during the iteration. Without `positions`, the leaders scan the topic.
         """
-        pages = _jobs.Pages(
-            topic, group, _jobs.select(topic, key, message_id, filter, positions, is_required=False), states, page_size
-        )
+        chosen = _arguments.selection(topic, group, key, message_id, filter, positions)
+        chosen |= {"states": list(states) if isinstance(states, Iterator) else states, "page_size": page_size}
 
         async def iterate() -> AsyncIterator[JobStatus]:
-            while pages.has_more:
-                for job in await self._core.call(pages.next, self._core):
+            token = None
+            while True:
+                jobs, token = await self._core.call("list_jobs", page_token=token, **chosen)
+                for job in jobs:
                     yield job
+                if not token:
+                    return
 
         return iterate()
 
@@ -333,10 +334,10 @@ class Client(_Closeable[Session]):
         """Cancels the jobs with a key or a message ID, those that match a filter, or those at some positions.
 
         A running job sees `Job.cancel_requested`, and any outcome other than an acknowledgement then cancels it. With
-        `revoke_leases`, it loses its lease and is cancelled at once, or `UnsupportedError` is raised below feature level 17.
+        `revoke_leases`, it loses its lease and is cancelled at once.
         """
-        selector = _jobs.select(topic, key, message_id, filter, positions)
-        return await self._core.call(_jobs.cancel, self._core, topic, group, selector, revoke_leases, dry_run)
+        chosen = _arguments.selection(topic, group, key, message_id, filter, positions)
+        return await self._core.call("cancel_jobs", revoke_leases=revoke_leases, dry_run=dry_run, **chosen)
 
     async def reschedule_jobs(
         self,
@@ -355,43 +356,47 @@ class Client(_Closeable[Session]):
         """Makes jobs due at a time or after a delay, at most 366 days ahead. Select them as in `cancel_jobs`.
 
         This replaces their delivery time and any backoff, but not their expiry time. Running jobs are unchanged, unless
-        `revoke_leases` ends their leases, which uses no attempt and requires feature level 17.
+        `revoke_leases` ends their leases, which uses no attempt.
         """
-        selector = _jobs.select(topic, key, message_id, filter, positions)
-        return await self._core.call(_jobs.reschedule, self._core, topic, group, selector, due, delay, revoke_leases, dry_run)
+        chosen = _arguments.selection(topic, group, key, message_id, filter, positions)
+        return await self._core.call(
+            "reschedule_jobs", due=due, delay=delay, revoke_leases=revoke_leases, dry_run=dry_run, **chosen
+        )
 
     async def create_schedule(
         self, name: str, topic: str, value: Data | None = None, **options: Unpack[ScheduleOptions]
     ) -> Schedule:
         """Creates a schedule that produces a record to the topic whenever it is due. See `ScheduleOptions`."""
-        return await self._core.call(_schedules.create, self._core, name, topic, value, options)
+        return await self._core.call(
+            "create_schedule", name=name, topic=topic, value=value, **_check.keywords(options, ScheduleOptions)
+        )
 
     async def list_schedules(self, topic: str | None = None) -> list[Schedule]:
         """Returns the schedules of a topic, or of all topics that the caller may describe."""
-        return await self._core.call(_schedules.list_all, self._core, topic)
+        return await self._core.call("list_schedules", topic=topic)
 
     async def pause_schedule(self, name: str) -> Schedule:
         """Stops a schedule from producing records."""
-        return await self._core.call(_schedules.set_paused, self._core, name, True)
+        return await self._core.call("pause_schedule", name=name)
 
     async def resume_schedule(self, name: str) -> Schedule:
         """Resumes a schedule. The times that passed while it was paused are skipped."""
-        return await self._core.call(_schedules.set_paused, self._core, name, False)
+        return await self._core.call("resume_schedule", name=name)
 
     async def run_schedule(self, name: str) -> tuple[int, int]:
         """Produces a schedule's record now, in addition to its regular times. Returns its partition and offset."""
-        return await self._core.call(_schedules.run, self._core, name)
+        return await self._core.call("run_schedule", name=name)
 
     async def delete_schedule(self, name: str, *, dry_run: bool = False, confirm: Confirm = False) -> Changed:
         """Deletes a schedule. Its records remain."""
-        return await self._core.call(_schedules.delete, self._core, name, dry_run, confirm)
+        return await self._core.call("delete_schedule", name=name, **_arguments.change(dry_run, confirm))
 
 
 class Queue:
     """A topic with a queue group of the same name, whose jobs are JSON values. It needs no closing."""
 
     def __init__(self, client: Client, name: str) -> None:
-        self._client, self._session, self._name = client, client._core, _check.name("name", name)
+        self._client, self._core, self._name = client, client._core, _native.topic_name(name)
 
     async def create(self, *, dry_run: bool = False, confirm: Confirm = False, **options: Unpack[QueueOptions]) -> Changed:
         """Creates the topic and the group, unless they exist. See `QueueOptions`.
@@ -399,7 +404,9 @@ class Queue:
         An existing one is not changed. A given setting that differs causes a warning, or `AlreadyExistsError` if jobs could be
         lost, repeated or reordered. A group that a worker has created gets the given settings.
         """
-        return await self._session.call(_queues.create, self._session, self._name, options, dry_run, confirm)
+        return await self._core.call(
+            "create_queue", name=self._name, **_arguments.change(dry_run, confirm), **_check.keywords(options, QueueOptions)
+        )
 
     async def send(
         self,
@@ -418,7 +425,7 @@ class Queue:
         """
         delivery = await self._client._queue_producer.send(
             self._name,
-            _queues.encode(job),
+            encode_job(job),
             key=key,
             headers=headers,
             message_id=message_id,
@@ -446,19 +453,19 @@ class Queue:
 
     async def overview(self) -> QueueOverview:
         """Returns the number of jobs in each state, the rates and the last error."""
-        return await self._session.call(_queues.overview, self._session, self._name)
+        return await self._core.call("queue_overview", name=self._name)
 
     async def pause(self, duration: Duration | None = None) -> None:
         """Stops deliveries for a duration, or until `resume`. Running jobs continue, and `send` still stores jobs."""
-        await self._session.call(_queues.pause, self._session, self._name, duration)
+        await self._core.call("pause_queue", name=self._name, duration=duration)
 
     async def resume(self) -> None:
         """Ends a pause."""
-        await self._session.call(_queues.set_paused_until, self._session, self._name, None)
+        await self._core.call("resume_queue", name=self._name)
 
     async def purge(self, *, dry_run: bool = False, confirm: Confirm = False) -> Changed:
         """Skips all unsettled jobs, including delayed and retrying ones. Dead letters and other groups are not affected."""
-        return await self._session.call(_queues.purge, self._session, self._name, dry_run, confirm)
+        return await self._core.call("purge_queue", name=self._name, **_arguments.change(dry_run, confirm))
 
     async def delete(
         self, *, force: bool = False, missing_ok: bool = False, dry_run: bool = False, confirm: Confirm = False
@@ -467,7 +474,9 @@ class Queue:
 
         Without `force`, it fails while the queue has workers or running jobs.
         """
-        return await self._session.call(_queues.delete, self._session, self._name, force, missing_ok, dry_run, confirm)
+        return await self._core.call(
+            "delete_queue", name=self._name, force=force, missing_ok=missing_ok, **_arguments.change(dry_run, confirm)
+        )
 
 
 class _Sender(Generic[_W]):
@@ -493,11 +502,18 @@ class _Sender(Generic[_W]):
         Waits only for the first lookup of a topic, and while the buffer is full. For high throughput, send many records
         before you wait for a delivery. The record carries the caller's OpenTelemetry context.
         """
-        record = Prepared(value, key, headers, message_id, routing_key, delay, ttl, timestamp_ms, expire_after)
-        await self._core.session.mode.checkpoint()
-        while not (buffered := self._core.try_send(topic, partition, record)):
-            await self._core.ready(topic, partition, record.content)
-        return Delivery(self._core, *buffered)
+        fields: dict[str, object] | None = None
+        is_plain = headers is None and message_id is None and routing_key is None and timestamp_ms is None
+        if not (is_plain and delay is None and expire_after is None and ttl is None) or _tracing.has_context():
+            fields = {"headers": headers, "message_id": message_id, "routing_key": routing_key, "timestamp_ms": timestamp_ms}
+            fields |= {"delay": delay, "expire_after": expire_after, "ttl": ttl, "trace_headers": _tracing.outgoing(headers)}
+        await ASYNC.checkpoint()  # Only asyncio.
+        sent = self._core.handle.send(topic, value, key, partition, fields)
+        if type(sent) is _native.Call:
+            sent = await ASYNC.wait(sent)
+        if (sends := HANDLER_SENDS.get()) and type(self._core) is ProducerCore:
+            sends.add(sent)
+        return Delivery(topic, sent)
 
     async def send_batch(
         self, topic: str, records: Iterable[NewRecord | Data], *, partition: int, expected_offset: int | None = None
@@ -506,9 +522,13 @@ class _Sender(Generic[_W]):
 
         With `expected_offset`, the delivery fails with `OffsetConflictError` if the batch would start at another offset.
         """
-        await self._core.session.mode.checkpoint()
-        buffered = await self._core.send_batch(topic, records, partition, expected_offset)
-        return Delivery(self._core, *buffered)
+        await ASYNC.checkpoint()  # Only asyncio.
+        sent = await self._core.call(
+            "send_batch", topic=topic, records=batch_fields(records), partition=partition, expected_offset=expected_offset
+        )
+        if (sends := HANDLER_SENDS.get()) and type(self._core) is ProducerCore:
+            sends.add(sent)
+        return Delivery(topic, sent)
 
 
 class Producer(_Closeable[ProducerCore], _Sender[ProducerCore]):
@@ -522,47 +542,51 @@ class Producer(_Closeable[ProducerCore], _Sender[ProducerCore]):
 
         After `timeout`, it raises the built-in `TimeoutError`, and the producer continues to send.
         """
-        await self._core.flush(timeout)
+        await self._core.flush(_check.timeout(timeout))
 
 
 class Delivery:
     """The pending acknowledgement of a record. Awaiting it is the same as awaiting `result()`."""
 
-    __slots__ = ("_batch", "_core", "_index")
+    __slots__ = ("_sent", "_topic")
 
-    def __init__(self, core: ProducerCore, batch: Batch, index: int) -> None:
-        self._core, self._batch, self._index = core, batch, index
+    def __init__(self, topic: str, sent: _native.Delivery) -> None:
+        self._topic = topic
+        self._sent = sent
 
     def __await__(self) -> Generator[Any, None, Receipt]:
         return self.result().__await__()
 
     def done(self) -> bool:
         """Returns whether the record is stored or has failed."""
-        return self._batch.done
+        return self._sent.is_stored() is not None
 
     async def result(self, timeout: Duration | None = None) -> Receipt:
         """Waits until a majority of the replicas has stored the record, or raises its `FlotillaError`.
 
         After `timeout`, it raises the built-in `TimeoutError`. Ending the wait does not withdraw the record.
         """
-        if not self._batch.done:
-            await self._core.wait(self._batch, timeout)
-        return self._core.receipt(self._batch, self._index)
+        try:
+            return Receipt(self._topic, *await ASYNC.wait(self._sent.result(), deadline_in(_check.timeout(timeout))))
+        except TimeoutError:
+            raise TimeoutError(
+                f"the record for {self._topic} is not acknowledged yet; the producer is still sending it"
+            ) from None
 
 
 class _Records(_Closeable[_P]):
     async def poll(self, timeout: Duration | None = None, *, max_records: int = 500) -> list[Record]:
         """Returns records as soon as there are any, or an empty list after `timeout`. Transient errors are retried."""
-        return await self._core.poll(timeout, max_records)
+        return await self._core.poll(_check.timeout(timeout), max_records)
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Record:
-        record = await self._core.next()
-        if record is None:
-            raise StopAsyncIteration
-        return record
+        await ASYNC.checkpoint()  # Only asyncio.
+        if record := self._core.handle.try_next() or await self._core.next():
+            return record
+        raise StopAsyncIteration
 
 
 class Reader(_Records[ReaderCore]):
@@ -570,7 +594,7 @@ class Reader(_Records[ReaderCore]):
 
     async def seek(self, partition: int, to: Position) -> None:
         """Continues a partition at an offset, at a datetime, at "earliest" or at "latest"."""
-        await self._core.seek(partition, to)
+        await self._core.call("seek", partition=partition, to=to)
 
     def positions(self) -> dict[int, int]:
         """Returns the next offset of each partition, which can be the `start` of a later reader."""
@@ -598,11 +622,11 @@ class Consumer(_Records[ConsumerCore]):
 
     async def seek(self, partition: TopicPartition, to: Position) -> None:
         """Continues an assigned partition at an offset, at a datetime, at "earliest" or at "latest"."""
-        await self._core.seek(partition, to)
+        await self._core.call("seek", partition=partition, to=to)
 
     def assignment(self) -> list[TopicPartition]:
         """Returns the member's partitions as of the last poll."""
-        return self._core.assignment()
+        return [] if self._core.closed else self._core.handle.call("assignment")
 
 
 class Worker:
@@ -613,14 +637,14 @@ class Worker:
     Raise `Retry`, `Reject` or `Release` to select an outcome. Consecutive failures pause the worker.
     """
 
-    def __init__(self, core: WorkerCore) -> None:
+    def __init__(self, core: "WorkerCore") -> None:
         self._core = core
 
     async def run(self) -> None:
-        """Runs until `stop`, SIGTERM, cancellation or a permanent error. The last two are raised after the shutdown.
+        """Runs until `stop`, SIGTERM, an interruption or a permanent error. The last two are raised after the shutdown.
 
         The shutdown releases prefetched jobs and waits for running handlers. After `shutdown_timeout` or a second
-        interruption, it cancels them and releases their jobs too.
+        interruption, it releases their jobs too. Tasks are cancelled, but threads continue and should check `Job.lease_lost`.
         """
         await self._core.run()
 
@@ -634,36 +658,38 @@ class _Settler(Generic[_S]):
 
     async def ack(self, jobs: Jobs) -> None:
         """Acknowledges one job or several."""
-        await self._core.settle(jobs, _leases.ACK)
+        await self._core.call("settle", jobs=_arguments.leases(jobs), outcome="ack")
 
     async def retry(self, jobs: Jobs, reason: str = "", *, delay: Duration | None = None) -> None:
         """Fails the attempts. The jobs are redelivered after `delay`, or by default after the group's backoff."""
-        await self._core.settle(jobs, _leases.retry(reason, delay))
+        await self._core.call(
+            "settle", jobs=_arguments.leases(jobs), outcome="retry", reason=_arguments.text(reason), delay=delay
+        )
 
     async def reject(self, jobs: Jobs, reason: str = "") -> None:
         """Dead-letters the jobs."""
-        await self._core.settle(jobs, _leases.reject(reason))
+        await self._core.call("settle", jobs=_arguments.leases(jobs), outcome="reject", reason=_arguments.text(reason))
 
     async def release(self, jobs: Jobs, *, delay: Duration | None = None) -> None:
         """Returns the jobs to the queue without counting an attempt. A `delay` snoozes them, for at most 7 days."""
-        await self._core.settle(jobs, _leases.release(delay))
+        await self._core.call("settle", jobs=_arguments.leases(jobs), outcome="release", delay=delay)
 
 
 class Receiver(_Closeable[ReceiverCore], _Settler[ReceiverCore]):
     """Receives batches of a queue group's jobs. Closing it releases those that are not settled.
 
     A settlement returns once the cluster has stored it. If a lease was lost, it settles the other jobs and raises
-    `FencedError`. From feature level 17, `ack` still succeeds until the job is delivered again or dead-lettered.
+    `FencedError`. `ack` still succeeds until the job is delivered again or dead-lettered.
     `ack` first waits for the client's producers, and raises their failures without acknowledging.
     """
 
     async def receive(self, timeout: Duration | None = None, *, max_jobs: int = 100) -> list[Job]:
         """Returns jobs as soon as there are any, or an empty list after `timeout`, which is at least 100 ms."""
-        return await self._core.receive(timeout, max_jobs)
+        return await self._core.receive(_check.timeout(timeout), max_jobs)
 
     async def extend(self, jobs: Jobs, duration: Duration | None = None) -> None:
         """Extends the leases to `duration` from now, which is 1 s to 12 h. The default is the option `lease`."""
-        await self._core.extend(jobs, duration)
+        await self._core.call("extend", jobs=_arguments.leases(jobs), duration=duration)
 
 
 class TransactionalProducer(_Closeable[TransactionalCore]):
@@ -680,7 +706,7 @@ class TransactionalProducer(_Closeable[TransactionalCore]):
         """
         if consumer is not None and not isinstance(consumer, Consumer):
             raise _check.wrong_type("consumer", consumer, "a Consumer")
-        return Transaction(self._core.begin(consumer._core if consumer else None))
+        return Transaction(TransactionCore(self._core, consumer._core if consumer else None))
 
 
 class Transaction(_Sender[TransactionCore], _Settler[TransactionCore]):
@@ -698,11 +724,11 @@ class Transaction(_Sender[TransactionCore], _Settler[TransactionCore]):
 
         In that case, call it again to learn the outcome. The next transaction also completes the commit first.
         """
-        await self._core.commit()
+        await self._core.end("commit")
 
     async def abort(self) -> None:
         """Discards the transaction. Aborting it again has no effect."""
-        await self._core.abort()
+        await self._core.end("abort")
 
     def __await__(self) -> Generator[Any, None, Self]:
         return self.__aenter__().__await__()

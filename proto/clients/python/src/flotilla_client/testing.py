@@ -25,7 +25,7 @@ from typing import Self
 
 from . import _check, _clock
 from ._errors import FlotillaError, NotFoundError, UnavailableError
-from ._types import Duration, Job
+from ._types import Duration, Job, LeaseState
 
 __all__ = ["DevServer", "request_cancel"]
 
@@ -48,7 +48,7 @@ _LOG_LINES = 20
 
 def request_cancel(job: Job) -> None:
     """Sets `cancel_requested` of a job that the test has constructed. Any thread can call it."""
-    job._cancel_requested = True
+    job._lease = LeaseState(job.lease_lost, is_cancelled=True)
 
 
 class DevServer:

@@ -1,1 +1,0 @@
-"""The idempotent, batching producer."""

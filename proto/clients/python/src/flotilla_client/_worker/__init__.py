@@ -1,0 +1,1 @@
+"""Runs the handlers of a queue worker."""
