@@ -33,7 +33,7 @@ pub use args::{Arg, Args, Dialect};
 pub use events::{Event, Events, Listener};
 pub use failure::{Failure, Result};
 pub use job::Job;
-pub use producer::{Sender, new_record, partition_for};
+pub use producer::{Sender, completion, new_record, partition_for};
 pub use runtime::{Call, Handle, Object, Paused, Task, forked};
 pub use source::Source;
 pub use value::Value;

@@ -8,8 +8,11 @@ use crate::value::Value;
 use flotilla_client::partitioner::Partitioner;
 use flotilla_client::{Delivery, ProducerOptions, ProducerRecord, Record};
 use flotilla_types::{Compression, Offset, PartitionId};
+use futures::FutureExt;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
@@ -55,6 +58,16 @@ pub fn new_record(args: &Args) -> Result<ProducerRecord> {
     record.optional_headers =
         args.optional("trace_headers", |arg| arg.list(|group| group.headers()))?.unwrap_or_default();
     Ok(record)
+}
+
+/// Waits for the batch of a delivery. Unlike the delivery itself, it leaves a failure unseen.
+pub fn completion(mut delivery: Delivery) -> Task<()> {
+    // The client's only thread completes the batches, so there none can fail between the check and the poll.
+    let wait = poll_fn(move |context| match delivery.is_stored() {
+        Some(_) => Poll::Ready(()),
+        None => delivery.poll_unpin(context).map(drop),
+    });
+    Box::pin(async { spawn(wait).await.or(Ok(())) })
 }
 
 /// Returns the partition of `key` in a topic with this number of `partitions`.

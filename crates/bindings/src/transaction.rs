@@ -8,6 +8,7 @@ use crate::producer::{self, Batch, Sender};
 use crate::runtime::{Object, Task};
 use crate::session::Session;
 use crate::value::Value;
+use flotilla_client::groups::CommitOffset;
 use flotilla_client::transactions::{self, Ended};
 use flotilla_client::{Delivery, ProducerRecord, TransactionError, TransactionOptions};
 use flotilla_types::PartitionId;
@@ -81,8 +82,8 @@ impl TransactionalProducer {
             return Err(Failure::new(Failure::IN_USE, message));
         }
         let (shared, state) = (Arc::clone(&self.shared), Arc::new(Mutex::new(State::Open)));
-        let transaction =
-            Transaction { shared, consumer, state, begun: OnceCell::new(), open: RwLock::new(None) };
+        let (offsets, begun, open) = (Mutex::new(None), OnceCell::new(), RwLock::new(None));
+        let transaction = Transaction { shared, consumer, offsets, state, begun, open };
         Ok(Value::Object(last.insert(Arc::new(transaction)).clone()))
     }
 }
@@ -126,6 +127,8 @@ impl Object for TransactionalProducer {
 pub(crate) struct Transaction {
     shared: Arc<Shared>,
     consumer: Option<Arc<Consumer>>,
+    /// What to commit instead of all records that the consumer has returned.
+    offsets: Mutex<Option<Vec<CommitOffset>>>,
     state: Arc<Mutex<State>>,
     begun: OnceCell<()>,
     open: RwLock<Option<Open>>,
@@ -146,6 +149,16 @@ impl Transaction {
         }
         RwLockReadGuard::try_map(self.open.read().await, Option::as_ref)
             .map_err(|_| Failure::closed("transaction"))
+    }
+
+    fn set_offsets(&self, args: &Args) -> Result<()> {
+        let missing =
+            || Failure::invalid("the transaction has no consumer; start it with the option consumer");
+        let consumer = self.consumer.as_ref().ok_or_else(missing)?;
+        let offsets = args.required("offsets", |arg| consumer.offsets(arg))?.into_iter();
+        let commits = offsets.map(|(it, offset)| CommitOffset::new(it.topic.as_str(), it.partition, offset));
+        *self.offsets.lock() = Some(commits.collect());
+        Ok(())
     }
 
     async fn commit(&self) -> Result<()> {
@@ -171,8 +184,12 @@ impl Transaction {
         *self.shared.last_commit.lock() = Some(Arc::clone(&self.state));
         let _ending = Ending(self);
         if let Some(consumer) = &self.consumer {
+            let (member, offsets) = (consumer.open().await?, self.offsets.lock().take());
             // An error also fails the commit.
-            let _ = open.send_offsets(consumer.open().await?).await;
+            let _ = match offsets {
+                Some(offsets) => open.send_offsets_at(member, &offsets).await,
+                None => open.send_offsets(member).await,
+            };
         }
         let result = open.commit().await;
         if !result.as_ref().is_err_and(|error| error.error().is_outcome_unknown() && !error.is_abortable()) {
@@ -256,6 +273,7 @@ impl Object for Transaction {
                         jobs.iter().map(|job| (job.lease.clone(), outcome.clone())).collect();
                     open.settle_leases(settlements).await?.into()
                 }
+                "set_offsets" => self.set_offsets(&args)?.into(),
                 "commit" => self.commit().await?.into(),
                 "abort" => self.abort().await?.into(),
                 "is_open" => (self.state() == State::Open).into(),

@@ -1,6 +1,6 @@
 //! The worker. The package runs the handlers: it calls `next` for each free slot, and `finish` with the outcome.
 
-use crate::args::{Args, MILLISECOND, SECOND};
+use crate::args::{Args, Dialect, MILLISECOND, SECOND};
 use crate::events::Event;
 use crate::failure::{Failure, Result};
 use crate::job::{self, Job, Member};
@@ -105,7 +105,10 @@ impl Worker {
 
     async fn time_out(self: Arc<Self>, job: Arc<Job>, timeout: Duration) {
         tokio::time::sleep(timeout).await;
-        let reason = format!("the handler timed out after {} s", timeout.as_secs_f64());
+        let reason = match self.member.session.dialect {
+            Dialect::Python => format!("the handler timed out after {} s", timeout.as_secs_f64()),
+            Dialect::JavaScript => format!("timed out after {}ms", timeout.as_millis()),
+        };
         if self.finish(&job, Err(HandlerError::retry(&reason))) {
             job.lease.mark_lost();
             tracing::error!("{reason} for {} in attempt {}", job.lease, job.lease.attempt());
