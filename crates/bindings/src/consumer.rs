@@ -321,6 +321,10 @@ impl Object for Consumer {
                 }
                 "commit" => Box::pin(self.commit(&args)).await?.into(),
                 "seek" => Box::pin(self.seek(&args)).await?.into(),
+                // For a request for records that ends without a poll.
+                "mark_processed" => {
+                    self.consumer.with(|it| it.as_ref().map(GroupConsumer::mark_processed)).into()
+                }
                 // For a transaction that could not begin.
                 "rewind" => self.options.transactional.then(|| self.end_transaction(Some(false))).into(),
                 "assignment" => Value::list(self.rebalances.assignment()),
