@@ -49,7 +49,7 @@ impl Dialect {
     }
 
     fn unit(self) -> (f64, &'static str) {
-        if self == Self::Python { (1e9, "seconds") } else { (1e6, "milliseconds") }
+        if self == Self::Python { (1e9, "seconds, or a timedelta") } else { (1e6, "milliseconds") }
     }
 
     /// Whether a caller's `key` stands for `name`.
@@ -245,7 +245,12 @@ impl<'a> Arg<'a> {
         match self.value {
             Value::Bytes(bytes) => Ok(bytes.clone()),
             Value::Text(text) => Ok(text.clone().into()),
-            _ => Err(self.wrong_type("bytes or a string; serialize it first, for example as JSON")),
+            _ => Err({
+                let function = if self.dialect == Dialect::Python { "json.dumps" } else { "JSON.stringify" };
+                self.wrong_type(&format!(
+                    "bytes or a string; serialize it first, for example with {function}"
+                ))
+            }),
         }
     }
 

@@ -146,11 +146,19 @@ impl Consumer {
         self.polls.store(2, Ordering::Relaxed);
         self.seeks.lock().clear();
         let Some(offsets) = offsets else {
-            return Ok(if args.flag("processed_only")? {
+            if args.flag("processed_only")? {
                 member.commit_processed().await?
             } else {
                 member.commit().await?
-            });
+            }
+            if !self.rebalances.has_lost() {
+                return Ok(());
+            }
+            let message = format!(
+                "the consumer has lost partitions in group {}; their uncommitted records are delivered again",
+                self.group
+            );
+            return Err(Failure { action: "REJOIN", ..Failure::new("FENCED_MEMBER_EPOCH", message) });
         };
         if self.options.auto_commit.is_some() {
             let option = args.dialect.spell("auto_commit");

@@ -1,6 +1,7 @@
 //! The errors that the packages raise.
 
 use flotilla_client::{Error, TransactionError};
+use flotilla_types::Reason;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -65,10 +66,18 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        let is_unavailable = error.is_unreachable() || error.is_about_tls();
+        let detail = |key| error.metadata().get(key);
+        let reason = match detail("producer").map(String::as_str) {
+            Some("dropped") => Self::CLOSED,
+            _ if error.is_unreachable() || error.is_about_tls() => "UNAVAILABLE",
+            _ => error.reason_name(),
+        };
+        let remedy = detail("topic").filter(|_| error.reason() == Some(Reason::BatchTooLarge));
+        let remedy =
+            remedy.map(|topic| format!("; send less at once, or raise max_batch_bytes of topic {topic}"));
         Self {
-            reason: if is_unavailable { "UNAVAILABLE" } else { error.reason_name() }.into(),
-            message: error.message().to_owned(),
+            reason: reason.into(),
+            message: error.message().to_owned() + &remedy.unwrap_or_default(),
             action: error.action_name(),
             outcome_unknown: error.is_outcome_unknown(),
             retry_after: error.retry_after().unwrap_or_default(),

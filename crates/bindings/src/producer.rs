@@ -1,13 +1,13 @@
 //! The producer, and the records that it and a transaction accept.
 
-use crate::args::{Arg, Args, DAY, MILLISECOND};
+use crate::args::{Arg, Args, DAY, Dialect, MILLISECOND};
 use crate::failure::{Failure, Result};
 use crate::runtime::{Object, Task, spawn};
 use crate::session::Session;
 use crate::value::Value;
 use flotilla_client::partitioner::Partitioner;
 use flotilla_client::{Delivery, ProducerOptions, ProducerRecord, Record};
-use flotilla_types::{Compression, Offset, PartitionId};
+use flotilla_types::{Compression, Offset, PartitionId, name};
 use futures::FutureExt;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -28,6 +28,11 @@ pub trait Sender: Send + Sync {
         partition: Option<PartitionId>,
         record: ProducerRecord,
     ) -> Task<Delivery>;
+}
+
+pub(crate) fn check_topic(topic: &str) -> Result<()> {
+    let explain = |_| Arg::new(Dialect::Python, "topic", &topic.into()).topic().map(drop);
+    name::check(topic).or_else(explain)
 }
 
 /// Reads the fields of a record. `trace_headers` has its optional headers, as a list of groups.
@@ -174,6 +179,7 @@ impl Sender for Producer {
     ) -> Task<Delivery> {
         record.schema_id = self.schema_id;
         Box::pin(async move {
+            check_topic(&topic)?;
             let producer = self.open().await?;
             Ok(match partition {
                 Some(partition) => producer.send_to(&topic, partition, record).await?,

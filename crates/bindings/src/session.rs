@@ -77,6 +77,9 @@ impl Session {
             _ if error.reason() == Some(Reason::Unauthenticated) && self.settings.options.token.is_none() => {
                 format!("set token, {} or FLOTILLA_TOKEN", spell("token_file"))
             }
+            _ if error.message().contains("-----BEGIN") => {
+                format!("check cafile, cert and {}", spell("cert_key"))
+            }
             _ => return error.into(),
         };
         let is_misdirected = error.is_wrong_port();

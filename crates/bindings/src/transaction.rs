@@ -243,6 +243,7 @@ impl Sender for Transaction {
     ) -> Task<Delivery> {
         record.schema_id = self.shared.schema_id;
         Box::pin(async move {
+            producer::check_topic(&topic)?;
             let open = self.open().await?;
             Ok(match partition {
                 Some(partition) => open.send_to(&topic, partition, record).await?,

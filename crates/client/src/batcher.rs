@@ -141,6 +141,13 @@ pub(crate) fn pack(wanted: Compression, body: Bytes) -> (Compression, Bytes) {
     if is_usable { (wanted, packed.into()) } else { (Compression::None, body) }
 }
 
+/// The size at which these records would be sent as one batch.
+pub(crate) fn packed_len(wanted: Compression, records: &[Encodable]) -> usize {
+    let (mut body, base) = (BytesMut::new(), records.first().map_or(0, Encodable::timestamp));
+    records.iter().for_each(|record| record.clone().put(&mut body, base));
+    pack(wanted, body.freeze()).1.len()
+}
+
 /// Where a record went.
 pub(crate) struct Added {
     pub(crate) outcome: Arc<BatchOutcome>,

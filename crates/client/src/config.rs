@@ -118,7 +118,7 @@ impl Default for ProducerOptions {
 }
 
 impl ProducerOptions {
-    /// The valid range of [`buffer_bytes`](Self::buffer_bytes).
+    /// The useful range of [`buffer_bytes`](Self::buffer_bytes). A smaller buffer limits the size of batches.
     pub const BUFFER_BYTES: RangeInclusive<usize> = 2 * limits::BATCH_MAX_BYTES..=1 << 31;
 
     /// The same, with every value inside its bounds.
@@ -126,8 +126,7 @@ impl ProducerOptions {
         self.batch_bytes = self.batch_bytes.clamp(1 << 10, limits::BATCH_MAX_BYTES);
         self.batch_records = self.batch_records.clamp(1, limits::BATCH_MAX_RECORDS);
         self.in_flight = self.in_flight.clamp(1, limits::PRODUCER_REMEMBERED_BATCHES);
-        // A record may take all of it, so that no record waits for ever.
-        self.buffer_bytes = self.buffer_bytes.clamp(*Self::BUFFER_BYTES.start(), *Self::BUFFER_BYTES.end());
+        self.buffer_bytes = self.buffer_bytes.clamp(1 << 10, *Self::BUFFER_BYTES.end());
         self
     }
 }

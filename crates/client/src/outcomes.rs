@@ -31,6 +31,7 @@ pub(crate) fn tick() -> u64 {
 /// The error of a record whose pipeline ended without an outcome.
 pub(crate) fn dropped() -> Error {
     Error::outcome_unknown("producer was dropped before the record was acknowledged")
+        .with("producer", "dropped")
 }
 
 /// The outcome of a batch, and which of its failures the application has seen.

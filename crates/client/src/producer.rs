@@ -24,7 +24,7 @@ mod warning;
 pub use warning::{Warning, WarningKind};
 
 use crate::admin::TopicDescription;
-use crate::batcher::{Bounds, JoinTrace, SettledLater};
+use crate::batcher::{Bounds, JoinTrace, SettledLater, packed_len};
 use crate::client::Inner;
 use crate::config::ProducerOptions;
 use crate::error::{Error, Result};
@@ -334,7 +334,7 @@ impl Producer {
         let topic = self.topic(topic).await?;
         let limit = self.require_record_limit(&topic, record.content_bytes()).await?;
         record.keep_within(limit);
-        record.fit_optional_headers(topic.batch_limit);
+        record.fit_optional_headers(limits::largest_body(topic.batch_limit));
         let count = self.partition_count(&topic, partition)?;
         self.check(&topic, &record, count, partition.is_some());
         let held = record.max_len();
@@ -407,21 +407,25 @@ impl Producer {
             let current = self.shared.client.describe_topic(topic.name.as_str()).await;
             limit = limit.max(batch_limit(current.as_ref().map(|current| &current.topic.config)));
         }
-        while records.iter().map(Encodable::max_len).sum::<usize>() > limit
-            && records.iter_mut().map(Encodable::drop_optional_headers).filter(|dropped| *dropped).count() > 0
-        {
-        }
+        let largest = limits::largest_body(limit);
+        let drop_group = |had_any, record: &mut Encodable| record.drop_optional_headers() || had_any;
+        while records.iter().map(Encodable::max_len).sum::<usize>() > largest
+            && records.iter_mut().fold(false, drop_group)
+        {}
         if bytes > limit {
             records.iter_mut().for_each(Encodable::without_room); // a batch is not refused for its traces
         }
         let held: usize = records.iter().map(Encodable::max_len).sum();
-        if !is_count_valid || held > limits::largest_body(limit) {
+        let fits_compressed = || {
+            held <= limits::BODY_MAX_BYTES && packed_len(self.shared.options.compression, &records) <= largest
+        };
+        if !is_count_valid || (held > largest && !fits_compressed()) {
             let message = format!(
                 "batch has {} records and up to {held} bytes, expected 1 to {} records and at most {limit} bytes",
                 records.len(),
                 limits::BATCH_MAX_RECORDS,
             );
-            return Err(Error::fatal(Reason::BatchTooLarge, message));
+            return Err(Error::fatal(Reason::BatchTooLarge, message).with("topic", &topic.name));
         }
         self.reserve(&topic, held).await?;
         let queue = self.queue(&topic, partition);

@@ -295,7 +295,7 @@ fn content_len(record: &v1::Record) -> usize {
 const RECORDS_TAG: u8 = 0x0a;
 
 /// A record ready to be put into a body, with its size known.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Encodable {
     wire: v1::Record,
     len: usize,

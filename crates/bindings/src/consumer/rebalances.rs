@@ -51,6 +51,14 @@ impl Rebalances {
         self.state.lock().pending.is_empty()
     }
 
+    /// Whether the application has yet to learn that it has lost a partition.
+    pub(super) fn has_lost(&self) -> bool {
+        let State { pending, assignment, .. } = &*self.state.lock();
+        pending
+            .iter()
+            .any(|it| it.callback == LOST && it.partitions.iter().any(|lost| assignment.contains(lost)))
+    }
+
     pub(super) fn contains(&self, partition: &TopicPartition) -> bool {
         self.state.lock().assignment.contains(partition)
     }

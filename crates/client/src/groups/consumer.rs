@@ -23,6 +23,7 @@ use std::time::Duration;
 
 /// How often a reader that begins at the end is asked where that is.
 const START_LOOK: Duration = Duration::from_millis(100);
+const LEAVE_WAIT: Duration = Duration::from_secs(2);
 
 /// A member of a consumer group. Created by [`crate::Client::group`]. All methods of [`GroupHandle`] are
 /// available on it.
@@ -416,18 +417,24 @@ impl GroupConsumer {
                 "the records of the last poll will be delivered again; call mark_processed before close if they are processed"
             );
         }
-        self.close_quietly().await
+        let leave = self.kind_of_leave();
+        self.end(leave, Duration::MAX).await
     }
 
-    /// Like [`Self::close`], without a warning about the records of the last poll.
+    /// Like [`Self::close`], but only a failed commit is an error. It waits for at most 2 s until the coordinator confirms
+    /// the leave, and does not warn about the records of the last poll.
     pub async fn close_quietly(self) -> Result<()> {
-        let is_static = self.handle.shared.options.instance_id.is_some();
-        self.end(if is_static { Leave::Temporarily } else { Leave::Forever }).await
+        let leave = self.kind_of_leave();
+        self.end(leave, LEAVE_WAIT).await
+    }
+
+    fn kind_of_leave(&self) -> Leave {
+        if self.handle.shared.options.instance_id.is_some() { Leave::Temporarily } else { Leave::Forever }
     }
 
     /// Like [`Self::close`], but leaves the group permanently, even as a static member.
     pub async fn leave(self) -> Result<()> {
-        self.end(Leave::Forever).await
+        self.end(Leave::Forever, Duration::MAX).await
     }
 
     /// The same as [`Self::leave`]. Another member receives the records of the last poll.
@@ -435,10 +442,10 @@ impl GroupConsumer {
         self.leave().await
     }
 
-    async fn end(self, leave: Leave) -> Result<()> {
+    async fn end(self, leave: Leave, leave_wait: Duration) -> Result<()> {
         let shared = Arc::clone(&self.handle.shared);
         let within = shared.options.close_timeout;
-        let ended = tokio::time::timeout(within, self.say_goodbye(&shared, leave)).await;
+        let ended = tokio::time::timeout(within, self.say_goodbye(&shared, leave, leave_wait)).await;
         drop(self.tasks);
         ended.unwrap_or_else(|_| {
             Err(Error::outcome_unknown(format!(
@@ -448,7 +455,7 @@ impl GroupConsumer {
         })
     }
 
-    async fn say_goodbye(&self, shared: &Shared, leave: Leave) -> Result<()> {
+    async fn say_goodbye(&self, shared: &Shared, leave: Leave, leave_wait: Duration) -> Result<()> {
         let member = shared.change(|inside| {
             inside.subscriptions.take_back();
             inside.subscriptions.drain(|_| true);
@@ -468,7 +475,11 @@ impl GroupConsumer {
         let stored = stored.unwrap_or_else(|_| Err(Error::outcome_unknown("the offset commit timed out")));
         shared.change(|inside| inside.member.leave(leave));
         let gone = |state| matches!(state, State::Unsubscribed | State::Fatal);
-        shared.until(|inside| gone(inside.member.state()).then_some(())).await;
+        let _ = tokio::time::timeout(
+            leave_wait,
+            shared.until(|inside| gone(inside.member.state()).then_some(())),
+        )
+        .await;
         stored
     }
 }

@@ -210,6 +210,9 @@ impl Pipeline {
 
     /// Reports the outcome of a batch or of a part.
     pub(super) fn complete(&self, sent: Sent, outcome: Result<Stored>) {
+        let name_topic =
+            |error| if exceeded_limit(&error).is_some() { error.with("topic", &self.topic) } else { error };
+        let outcome = outcome.map_err(name_topic);
         if let Err(error) = &outcome {
             self.log_failure(error);
         }

@@ -47,7 +47,7 @@ class ProducerOptions(TypedDict, total=False):
         partitioner: The hash of keys. Default "murmur2", as in Kafka's Java client. "crc32" matches librdkafka.
         batch_bytes: The batch size before compression, from 1 KiB to 8 MiB. Default 1 MiB.
         buffer_bytes: `send` waits while this many bytes are unacknowledged, or seven eighths of it in one topic.
-            Default 32 MiB, and at least 16 MiB.
+            Default 32 MiB.
         delivery_timeout: The timeout of a record, including retries. Default 120 s.
         schema_id: The ID of the registered schema with which you encode all values. It is stored with the records.
     """

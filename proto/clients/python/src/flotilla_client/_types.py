@@ -183,7 +183,7 @@ class Effect:
 
     Attributes:
         id: Identifies it in a confirmation, regardless of its count.
-        kind: "unspecified" for a kind that is newer than this package.
+        kind: "protection" also stands for a kind that is newer than this package.
         name: The affected topic, group or schedule. None if the caller may not see it.
         topic: The topic in which it is affected, if any.
         count: The number of records, jobs, dead letters or offsets. None if the kind has none, or if it is unknown.
