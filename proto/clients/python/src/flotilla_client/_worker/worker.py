@@ -244,6 +244,7 @@ class WorkerCore(Resource):
             self._unsettled[lease.delivery_id] = job
         try:
             if lease.is_lost:
+                self._unsettled.pop(lease.delivery_id, None)
                 return True
             outcome = RELEASE  # Applies if the handler is interrupted.
             if process := self._processes.get(slot):
