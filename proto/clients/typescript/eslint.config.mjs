@@ -7,7 +7,7 @@ import typescript from "typescript-eslint";
 const globals = ["AbortController", "AbortSignal", "Buffer", "console", "process", "setTimeout"];
 
 export default defineConfig(
-  { ignores: ["**/dist/", "**/generated/"] },
+  { ignores: ["**/dist/"] },
   js.configs.recommended,
   { languageOptions: { globals: Object.fromEntries(globals.map((name) => [name, "readonly"])) } },
   {

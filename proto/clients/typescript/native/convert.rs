@@ -6,7 +6,7 @@ use crate::records;
 use bytes::Bytes;
 use flotilla_bindings::{Dialect, Failure, Handle, Value};
 use napi::bindgen_prelude::{
-    BigInt, BufferSlice, ClassInstance, JsObjectValue, FromNapiValue, FunctionRef, JavaScriptClassExt, Null,
+    BigInt, BufferSlice, ClassInstance, FromNapiValue, FunctionRef, JavaScriptClassExt, JsObjectValue, Null,
     Object, ToNapiValue, TypedArray, TypedArrayType, Unknown,
 };
 use napi::{Env, Error, JsDate, JsValue, Result, Status, ValueType};
@@ -50,7 +50,9 @@ impl Context {
             ValueType::Boolean => Value::Bool(bool::from_unknown(value)?),
             ValueType::String => Value::Text(String::from_unknown(value)?),
             ValueType::Number => match f64::from_unknown(value)? {
-                number if number.fract() == 0.0 && number.abs() <= SAFE_INTEGER_MAX => Value::Int(number as i64),
+                number if number.fract() == 0.0 && number.abs() <= SAFE_INTEGER_MAX => {
+                    Value::Int(number as i64)
+                }
                 number => Value::Float(number),
             },
             ValueType::BigInt => match BigInt::from_unknown(value)?.get_u64() {
@@ -114,7 +116,8 @@ impl Context {
             Value::Duration(Some(duration)) => Dialect::JavaScript.number(duration).into_unknown(env),
             Value::Time(time) => env.create_date(time as f64)?.into_unknown(env),
             Value::List(items) if matches!(items.first(), Some(Value::Record(_))) => {
-                let all = items.iter().filter_map(|it| if let Value::Record(it) = it { Some(&**it) } else { None });
+                let all =
+                    items.iter().filter_map(|it| if let Value::Record(it) = it { Some(&**it) } else { None });
                 records::pack_all(env, all)?.into_unknown(env)
             }
             Value::List(items) | Value::Tuple(items) => {
@@ -147,7 +150,7 @@ impl Context {
     }
 
     /// Throws a failure as a `FlotillaError`.
-    pub(crate) fn unwrap<T>(&self, env: &Env, result: Result<T, Failure>) -> Result<T> {
+    pub(crate) fn unwrap<T>(&self, env: &Env, result: flotilla_bindings::Result<T>) -> Result<T> {
         result.or_else(|failure| {
             env.throw(self.error(env, failure)?)?;
             Err(Error::from_status(Status::PendingException))

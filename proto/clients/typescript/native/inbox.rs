@@ -11,6 +11,9 @@ use std::task::{Wake, Waker};
 
 /// While a blocked event loop has this many events to read, log messages and spans are dropped.
 const EVENTS_MAX: usize = 10_000;
+/// Parts of the messages that are no warnings here: a worker has created its group, or a batch has failed. The package
+/// reports only the failures that the application ignores.
+const ROUTINE: [&str; 3] = ["with the default policy", "applies to all its workers", "failed to produce to "];
 
 pub(crate) struct Inbox {
     /// It does not keep the event loop running.
@@ -38,6 +41,9 @@ impl Inbox {
     }
 
     pub(crate) fn report(&self, client: u32, event: Event) {
+        if matches!(&event, Event::Log { message, .. } if ROUTINE.iter().any(|part| message.contains(part))) {
+            return;
+        }
         self.change(|state| {
             if state.events.len() < EVENTS_MAX || matches!(event, Event::Notice { .. }) {
                 state.events.push((client, event));

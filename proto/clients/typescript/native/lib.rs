@@ -73,7 +73,8 @@ impl Addon {
     /// Validates the fields of a record, and returns its key, value and headers as a consumer would receive them.
     #[napi]
     pub fn encode_record<'env>(&self, env: &'env Env, fields: Object) -> Result<Unknown<'env>> {
-        let record = self.0.unwrap(env, flotilla_bindings::new_record(&self.args(env, fields)?))?.timed.record;
+        let record =
+            self.0.unwrap(env, flotilla_bindings::new_record(&self.args(env, fields)?))?.timed.record;
         let headers = Value::List(record.headers.into_iter().map(Value::from).collect());
         self.0.to_js(env, None, Value::List(vec![record.key.into(), record.value.into(), headers]))
     }

@@ -17,12 +17,13 @@ type Failed<'env> = (f64, Unknown<'env>);
 
 #[napi]
 pub struct Outbox {
-    owner: NativeHandle,
     sender: Arc<dyn Sender>,
     waker: Waker,
     topics: HashMap<String, Topic>,
     /// The sends that have failed before they joined a batch.
     refused: Vec<(f64, Failure)>,
+    /// Must be dropped last, because only a handle drops its object inside the runtime.
+    owner: NativeHandle,
 }
 
 #[derive(Default)]
@@ -85,11 +86,14 @@ impl Outbox {
     #[napi]
     pub fn send_batch(&mut self, env: &Env, number: f64, topic: Unknown, args: Object) -> Result<bool> {
         let context = &self.owner.context;
-        let topic = context.unwrap(env, Arg::new(Dialect::JavaScript, "topic", &context.to_rust(env, topic)?).topic())?;
+        let topic = context
+            .unwrap(env, Arg::new(Dialect::JavaScript, "topic", &context.to_rust(env, topic)?).topic())?;
         let args = Args::new(Dialect::JavaScript, context.arguments(env, args)?);
         let call = Arc::clone(self.owner.handle.object()).call("send_batch".to_owned(), args);
         let task = Box::pin(async move {
-            let Value::Delivery(delivery) = call.await? else { unreachable!("send_batch returns a delivery") };
+            let Value::Delivery(delivery) = call.await? else {
+                unreachable!("send_batch returns a delivery")
+            };
             Ok(delivery)
         });
         self.add(env, topic, Label { number, has_partition: true }, move || task)
@@ -111,7 +115,8 @@ impl Outbox {
                 let outcome = (delivery.is_stored() == Some(true))
                     .then(|| Pin::new(&mut delivery).poll(&mut Context::from_waker(Waker::noop())));
                 if let Some(Poll::Ready(Ok(it))) = outcome {
-                    let fields = [number, it.partition.get().into(), it.offset.get() as f64, it.duplicate.into()];
+                    let fields =
+                        [number, it.partition.get().into(), it.offset.get() as f64, it.duplicate.into()];
                     stored.extend_from_slice(fields.map(f64::to_ne_bytes).as_flattened());
                 } else {
                     let call = owner.handle.observe(Box::pin(async { Ok(delivery.await.map(drop)?.into()) }));
@@ -171,7 +176,8 @@ impl Topic {
                         || (label.has_partition && &*failure.reason == "UNKNOWN_TOPIC_OR_PARTITION");
                     // The others would each repeat the lookup, and wait for its timeout.
                     if !is_own {
-                        refused.extend(self.behind.drain(..).map(|(label, _)| (label.number, failure.clone())));
+                        refused
+                            .extend(self.behind.drain(..).map(|(label, _)| (label.number, failure.clone())));
                     }
                 }
             }

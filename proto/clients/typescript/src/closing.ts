@@ -1,40 +1,56 @@
 // Closing waits for the application's callbacks, so a callback that calls `close` must not wait for all of it.
 
-import { AsyncLocalStorage } from "node:async_hooks";
 import { setImmediate } from "node:timers/promises";
 import { describe } from "./errors.js";
-import type { Warn } from "./net/retry.js";
 import { Condition } from "./waiting.js";
 
-/** The invocations that have led to the current code. A handler that polls a consumer can cause a second one. */
-const invocations = new AsyncLocalStorage<symbol[]>();
+let instances = 0;
+
+/**
+ * Invokes callbacks, and recognizes the calls for which one of them is waiting. It finds them in V8's asynchronous stack
+ * trace, because before Node.js 24, an `AsyncLocalStorage` slows down every promise of the process.
+ */
+export class Callbacks {
+  running = 0;
+  protected readonly changed = new Condition();
+  readonly #marker = `flotillaCallback${++instances}$`;
+
+  readonly invoke = Object.defineProperty(
+    async <T>(callback: () => T | PromiseLike<T>): Promise<T> => {
+      this.running++;
+      try {
+        return await callback();
+      } finally {
+        this.running--;
+        this.changed.notify();
+      }
+    },
+    "name",
+    { value: this.#marker },
+  );
+
+  async isAwaitingCaller(): Promise<boolean> {
+    if (this.running === 0) return false;
+    // The callers must have started to wait.
+    await setImmediate();
+    const { stackTraceLimit } = Error;
+    Reflect.set(Error, "stackTraceLimit", Infinity);
+    const { stack } = new Error();
+    Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
+    return String(stack).includes(this.#marker);
+  }
+}
 
 /** Tracks the running callbacks of a client or consumer, and closes it once. */
-export class Closer {
-  readonly #running = new Set<symbol>();
-  /** The running callbacks that have called `close`. */
-  readonly #closing = new Set<symbol>();
-  readonly #changed = new Condition();
+export class Closer extends Callbacks {
+  /** The callbacks that wait in `close` for the others. They continue together. */
+  #round = { callers: 0 };
   #closed: Promise<void> | undefined;
   #hasEnded = false;
   #failure: { error: unknown } | undefined;
 
-  constructor(private readonly warn: Warn) {}
-
-  async invoke(callback: () => unknown): Promise<unknown> {
-    const invocation = Symbol();
-    this.#running.add(invocation);
-    try {
-      return await invocations.run([...(invocations.getStore() ?? []), invocation], callback);
-    } finally {
-      this.#running.delete(invocation);
-      this.#closing.delete(invocation);
-      this.#changed.notify();
-    }
-  }
-
-  isInCallback(): boolean {
-    return invocations.getStore()?.some((invocation) => this.#running.has(invocation)) ?? false;
+  constructor(private readonly warn: (message: string) => void) {
+    super();
   }
 
   /**
@@ -42,28 +58,22 @@ export class Closer {
    * the other callbacks and for `flush`.
    */
   async close(close: () => Promise<void>, flush?: () => Promise<void>): Promise<void> {
-    const callers = invocations.getStore()?.filter((invocation) => this.#running.has(invocation)) ?? [];
-    const isInCallback = () => callers.some((caller) => this.#running.has(caller));
-    // A client that a consumer's callback closes must still wait for all of that consumer's `close`.
-    const outer = callers.length > 0 ? [] : (invocations.getStore() ?? []);
-    this.#closed ??= invocations
-      .run(outer, close)
-      .catch((error: unknown) => {
-        this.#failure = { error };
-        if (callers.length > 0) this.warn(`closing has failed: ${describe(error)}`);
-      })
+    const isFirst = !this.#closed;
+    this.#closed ??= close()
+      .catch((error: unknown) => void (this.#failure = { error }))
       .then(() => {
         this.#hasEnded = true;
-        this.#changed.notify();
+        this.changed.notify();
       });
-    if (isInCallback()) {
-      for (const caller of callers) this.#closing.add(caller);
-      this.#changed.notify();
-      // Lets a callback return if it does not await the result.
-      await setImmediate();
-      await this.#changed.until(() => this.#hasEnded || this.#closing.size === this.#running.size);
-      if (isInCallback()) await flush?.();
-      if (isInCallback()) return;
+    if (await this.isAwaitingCaller()) {
+      const warn = () => this.#failure && this.warn(`closing has failed: ${describe(this.#failure.error)}`);
+      if (isFirst) void this.#closed.then(warn);
+      const round = this.#round;
+      round.callers++;
+      await this.changed.until(() => this.#hasEnded || round !== this.#round || round.callers >= this.running);
+      if (round === this.#round) this.#round = { callers: 0 };
+      this.changed.notify();
+      return await flush?.();
     }
     await this.#closed;
     const failure = this.#failure;

@@ -118,35 +118,41 @@ const REASONS: [typeof FlotillaError, string[]][] = [
   [ClosedError, ["CLOSED"]],
 ];
 
-/** An error as plain data, which can be sent to another thread. */
-export type ErrorData = ErrorDetails & { reason: string; message: string };
-
 export function createError(reason: string, message: string, details: ErrorDetails = {}): FlotillaError {
   const kind = REASONS.find(([, reasons]) => reasons.includes(reason))?.[0] ?? FlotillaError;
   return new kind(message, { ...details, reason });
 }
 
-export function toData(error: unknown): ErrorData {
-  if (!(error instanceof FlotillaError)) return { reason: "UNSPECIFIED", message: describe(error) };
-  const { reason, message, action, outcomeUnknown, retryAfterMs, metadata } = error;
-  return { reason, message, action, outcomeUnknown, retryAfterMs, metadata };
+/** Creates the error for a failure of the addon. */
+export function fromNative({ reason, message, ...details }: Required<ErrorDetails> & { message: string }): Error {
+  const isInvalid = reason === "WRONG_TYPE" || reason === "IN_USE";
+  const text = reason === "BATCH_TOO_LARGE" ? withSizeRemedy(message) : message;
+  return createError(isInvalid ? "INVALID_ARGUMENT" : reason, text, details);
 }
 
-export function fromData(data: ErrorData): FlotillaError {
-  return createError(data.reason, data.message, data);
+/** Names the topic's limit as this package does. */
+function withSizeRemedy(message: string): string {
+  return message
+    .replace("max_batch_bytes", "maxBatchBytes")
+    .replace(
+      /partition (\S+)\/\d+: batch has \d+ bytes, limit \d+$/,
+      "$&; split it, or raise maxBatchBytes of topic $1",
+    );
 }
 
 /** Returns a copy of `error` with some fields replaced. */
-export function amend(error: unknown, changes: Partial<ErrorData> = {}): FlotillaError {
-  return fromData({ ...toData(error), ...changes });
+export function amend(error: unknown, changes: ErrorDetails = {}): FlotillaError {
+  const { reason, action, outcomeUnknown, retryAfterMs, metadata } =
+    error instanceof FlotillaError ? error : new FlotillaError("");
+  return createError(reason, describe(error), { action, outcomeUnknown, retryAfterMs, metadata, ...changes });
 }
 
 export function invalid(message: string): FlotillaError {
   return createError("INVALID_ARGUMENT", message);
 }
 
-export function unavailable(message: string, outcomeUnknown = false): FlotillaError {
-  return createError("UNAVAILABLE", message, { action: "RETRY", outcomeUnknown });
+export function unavailable(message: string): FlotillaError {
+  return createError("UNAVAILABLE", message, { action: "RETRY" });
 }
 
 export function closed(what: string): FlotillaError {

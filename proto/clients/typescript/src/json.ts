@@ -19,3 +19,8 @@ export function toJson(value: object): Record<string, unknown> {
   const entries = value instanceof Map ? [...(value as Map<number, unknown>)] : Object.entries(value);
   return Object.fromEntries(entries.map(([key, field]) => [key, typeof field === "bigint" ? String(field) : field]));
 }
+
+/** Converts the addon's offsets by partition. */
+export function offsetsOf(offsets: Record<number, bigint>): Map<number, bigint> {
+  return withJson(new Map(Object.entries(offsets).map(([partition, offset]) => [Number(partition), offset])));
+}

@@ -1,12 +1,11 @@
 // The options of the public API. An unknown option is an error, and `undefined` selects the default.
 
-import type { Effect } from "./admin/changes.js";
-import type { JobState } from "./admin/jobs.js";
-import type { Consumer } from "./consume/consumer.js";
+import type { Consumer } from "./consumer.js";
 import type { FlotillaError } from "./errors.js";
-import type { Partitioner } from "./produce/partitioner.js";
-import type { Job } from "./queue/job.js";
+import type { Job } from "./job.js";
+import type { Partitioner } from "./producer.js";
 import type { Data, Position, TopicPartition } from "./records.js";
+import type { Effect, JobState } from "./results.js";
 
 export interface CallOptions {
   /** Ends the wait, which then rejects with the signal's reason. A request that was sent may still take effect. */

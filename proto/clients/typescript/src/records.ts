@@ -2,11 +2,10 @@
 
 import * as check from "./check.js";
 import { describe, invalid } from "./errors.js";
-import type * as pb from "./generated/flotilla/v1/records_pb.js";
 import { toJson } from "./json.js";
 import { inProcessSpan } from "./tracing.js";
 
-export const ROUTING_KEY = "routing-key";
+const ROUTING_KEY = "routing-key";
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 /** Bytes, or text that is sent as UTF-8. */
@@ -31,10 +30,66 @@ export interface Receipt extends TopicPartitionOffset {
 }
 
 /** @internal */
-export interface WireRecord extends TopicPartitionOffset {
-  timestampMs: bigint;
-  schemaId?: number;
-  record?: pb.Record;
+export type Fields = Pick<
+  ConsumedRecord,
+  "topic" | "partition" | "offset" | "value" | "key" | "headers" | "timestampMs" | "messageId" | "schemaId"
+>;
+
+/** @internal Reads records in the format of native/records.rs. Their bytes are views of the chunk. */
+export class Chunk {
+  readonly #bytes: Buffer;
+  readonly #view: DataView;
+  #at = 0;
+  #topic = "";
+
+  constructor(bytes: Buffer) {
+    this.#bytes = bytes;
+    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  }
+
+  get hasEnded(): boolean {
+    return this.#at === this.#bytes.length;
+  }
+
+  next(): Fields {
+    const topic = (this.#topic = this.#text() ?? this.#topic);
+    const partition = this.#integer();
+    const offset = this.#view.getBigUint64(this.#at, true);
+    const timestampMs = this.#view.getFloat64(this.#at + 8, true);
+    this.#at += 16;
+    const value = this.#data();
+    const key = this.#data();
+    const headers: [string, Buffer][] = [];
+    for (let left = this.#integer(); left > 0; left--)
+      headers.push([this.#text() ?? "", this.#data() ?? Buffer.alloc(0)]);
+    const messageId = this.#text();
+    const schemaId = this.#integer();
+    return {
+      topic,
+      partition,
+      offset,
+      value,
+      key,
+      headers,
+      timestampMs,
+      messageId,
+      schemaId: schemaId < 0 ? null : schemaId,
+    };
+  }
+
+  #integer(): number {
+    return this.#view.getInt32((this.#at += 4) - 4, true);
+  }
+
+  #data(): Buffer | null {
+    const length = this.#integer();
+    return length < 0 ? null : this.#bytes.subarray(this.#at, (this.#at += length));
+  }
+
+  #text(): string | null {
+    const length = this.#integer();
+    return length < 0 ? null : this.#bytes.toString("utf8", this.#at, (this.#at += length));
+  }
 }
 
 /** A stored record. */
@@ -53,18 +108,16 @@ export class ConsumedRecord implements TopicPartitionOffset {
   readonly #group: string | undefined;
 
   /** @internal */
-  constructor(wire: WireRecord, group: string | undefined) {
-    const { record } = wire;
-    this.topic = wire.topic;
-    this.partition = wire.partition;
-    this.offset = wire.offset;
-    // These are copies, because a view would keep the whole response in memory.
-    this.value = record?.value ? Buffer.from(record.value) : null;
-    this.key = record?.key ? Buffer.from(record.key) : null;
-    this.headers = record?.headers.map(({ key, value }) => [key, Buffer.from(value)]) ?? [];
-    this.timestampMs = Number(wire.timestampMs);
-    this.messageId = record?.messageId ?? null;
-    this.schemaId = wire.schemaId ?? null;
+  constructor(fields: Fields, group: string | undefined) {
+    this.topic = fields.topic;
+    this.partition = fields.partition;
+    this.offset = fields.offset;
+    this.value = fields.value;
+    this.key = fields.key;
+    this.headers = fields.headers;
+    this.timestampMs = fields.timestampMs;
+    this.messageId = fields.messageId;
+    this.schemaId = fields.schemaId;
     this.#group = group;
   }
 
@@ -106,11 +159,48 @@ export class ConsumedRecord implements TopicPartitionOffset {
   }
 }
 
-/** Returns `topic/partition`, for messages and as a map key. */
-export function nameOf({ topic, partition }: TopicPartition): string {
-  return `${topic}/${partition}`;
+/** A job that a queue group has dead-lettered. Its topic, partition and offset are those of the original record. */
+export class DeadLetter extends ConsumedRecord {
+  /** Newer clusters can add causes, which appear as `UNSPECIFIED`. */
+  readonly cause: "MAX_DELIVERIES" | "REJECTED" | "EXPIRED" | "INVALID_RECORD" | "UNSPECIFIED";
+  /** The failure that the last worker reported. */
+  readonly reason: string;
+  /** Where the last attempt failed, innermost frame first. */
+  readonly stack: string | null;
+  /** The number of failed attempts. */
+  readonly attempts: number;
+  /** The offset in the dead-letter topic, which selects this dead letter for a replay or purge. */
+  readonly storedOffset: bigint;
+  /** Milliseconds since the Unix epoch. */
+  readonly firstDeliveryMs: number | null;
+  readonly deadLetteredMs: number | null;
+  readonly traceId: string | null;
+  /** If false, `key` and `value` are `null` because only a reference to the record was stored. */
+  readonly hasContent: boolean;
+
+  /** @internal */
+  constructor(native: NativeDeadLetter) {
+    super(new Chunk(native.record).next(), native.group);
+    this.cause = native.cause;
+    this.reason = native.reason;
+    this.stack = native.stack || null;
+    this.attempts = native.attempts;
+    this.storedOffset = native.storedOffset;
+    this.firstDeliveryMs = native.firstDelivery?.getTime() || null;
+    this.deadLetteredMs = native.deadLetteredAt.getTime() || null;
+    this.traceId = native.traceId;
+    this.hasContent = native.hasContent;
+  }
 }
 
-export function addressOf(position: TopicPartitionOffset): string {
-  return `${nameOf(position)}@${position.offset}`;
+/** @internal */
+export interface NativeDeadLetter extends DeadLetter {
+  record: Buffer;
+  group: string;
+  firstDelivery: Date | null;
+  deadLetteredAt: Date;
+}
+
+export function addressOf({ topic, partition, offset }: TopicPartitionOffset): string {
+  return `${topic}/${partition}@${offset}`;
 }

@@ -1,21 +1,28 @@
 // Timers, backoff and notifications that an AbortSignal can interrupt.
 
-import { setMaxListeners } from "node:events";
+import { performance } from "node:perf_hooks";
+import { setImmediate } from "node:timers/promises";
 
 /** How long buffered records are processed before the event loop gets a turn. */
-export const TIME_SLICE_MS = 10;
+const TIME_SLICE_MS = 10;
 
-/** Monotonic time in milliseconds, with the same origin in all threads. */
+/** Monotonic time in milliseconds. */
 export function now(): number {
-  const [seconds, nanoseconds] = process.hrtime();
-  return seconds * 1e3 + nanoseconds / 1e6;
+  return performance.now();
 }
 
-/** Returns a controller whose signal may have any number of listeners. */
-export function sharedController(): AbortController {
-  const controller = new AbortController();
-  setMaxListeners(0, controller.signal);
-  return controller;
+/** A loop over buffered records or jobs runs only microtasks, which would starve timers, I/O and signals. */
+export class TimeSlice {
+  #start = now();
+
+  get hasEnded(): boolean {
+    return now() > this.#start + TIME_SLICE_MS;
+  }
+
+  async renew(): Promise<void> {
+    await setImmediate();
+    this.#start = now();
+  }
 }
 
 /** Calls `listener` when `signal` is aborted, or now if it already is. Returns a function that unsubscribes. */

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { reasonOf } from "../src/queue/failure.js";
+import { reasonOf } from "../src/failure.js";
 
 test("a reason has the causes and the inner errors", () => {
   const refusals = new AggregateError([new Error("refused ::1"), new Error("refused 127.0.0.1", { cause: 7 })]);

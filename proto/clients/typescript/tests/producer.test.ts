@@ -1,190 +1,128 @@
-// The producer against responses that real nodes rarely send.
+// What the package adds to the Rust producer: a `send` that never waits, and promises that can be ignored.
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
-import { decodeBatch, Log } from "../src/codec/batch.js";
-import { Admin } from "../src/generated/flotilla/v1/admin_pb.js";
-import type { ProduceRequest } from "../src/generated/flotilla/v1/log_pb.js";
-import { ClosedError, PermissionDeniedError } from "../src/index.js";
-import { failure, FakeNode, setUp } from "./fake.js";
+import { randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { connect, partitionFor } from "../src/index.js";
+import { numbers, runApplication, skip, startProxy, useNode } from "./node.js";
 
-const { produce } = Log.method;
-const stampOf = ({ batch }: ProduceRequest) => [batch?.producerId, batch?.producerEpoch, batch?.baseSequence];
-const valuesOf = ({ batch }: ProduceRequest) =>
-  batch && decodeBatch(batch, "").map(({ value }) => Buffer.from(value ?? []).toString());
+/** Above the batch limit of the topics. */
+const REFUSED = randomBytes(100_000);
 
-test("a retry keeps its records and its sequence", async (t) => {
-  const { node, client } = await setUp(t);
-  const producer = client.producer();
-  const reused = Buffer.from("a");
-  const sends = [producer.send("t", reused), producer.send("t", reused.fill("b"))];
-  const first = await node.next(produce);
-  assert.deepEqual(valuesOf(first.request), ["a", "b"]);
-  sends.push(producer.send("t", "c"));
-  first.fail();
-  const retry = await node.next(produce);
-  assert.deepEqual(retry.request.batch, first.request.batch);
-  retry.reply({ baseOffset: 2n ** 60n, duplicate: true });
-  const next = await node.next(produce);
-  assert.deepEqual(stampOf(next.request), [1n, 0n, 2n]);
-  next.reply({ baseOffset: 2n ** 60n + 2n });
-  assert.deepEqual(
-    (await Promise.all(sends)).map(({ offset }) => offset - 2n ** 60n),
-    [0n, 1n, 2n],
-  );
-});
-
-test("retries end after four minutes, and the next batch fences them", async (t) => {
-  const { node, client } = await setUp(t);
-  const producer = client.producer({ deliveryTimeoutMs: 3_600_000 });
-  const send = producer.send("t", "a");
-  const first = await node.next(produce);
-  const later = Date.now() + 240_000;
-  t.mock.method(Date, "now", () => later);
-  first.fail();
-  await assert.rejects(send, { outcomeUnknown: true, message: /four minutes/ });
-  t.mock.restoreAll();
-  void producer.send("t", "b");
-  const next = await node.next(produce);
-  assert.deepEqual(stampOf(next.request), [1n, 1n, 0n]);
-  next.reply({});
-  await producer.close();
-});
-
-const REJECTIONS = [
-  // The error, whether it follows a lost response, whether the record fails, and the stamp of the next request.
-  [failure("PERMISSION_DENIED"), false, true, [1n, 0n, 0n]],
-  [failure("PERMISSION_DENIED"), true, true, [1n, 1n, 0n]],
-  [failure("OVERLOADED", "RETRY"), true, false, [1n, 0n, 0n]],
-  [failure("PRODUCER_STATE_EXPIRED", "REINIT_PRODUCER"), false, false, [2n, 0n, 0n]],
-  [failure("PRODUCER_STATE_EXPIRED", "REINIT_PRODUCER"), true, true, [2n, 0n, 0n]],
-  [failure("OUT_OF_ORDER_SEQUENCE", "RETRY"), false, true, [2n, 0n, 0n]],
-  [{ ...failure("UNSPECIFIED", "RETRY"), reason: 999 as never }, false, false, [1n, 0n, 0n]],
-] as const;
-
-test("no rejection can store a record twice or hide an unknown outcome", async (t) => {
-  for (const [error, followsLoss, fails, stamp] of REJECTIONS) {
-    const { node, client } = await setUp(t);
-    const producer = client.producer();
-    const send = producer.send("t", "a");
-    if (followsLoss) (await node.next(produce)).fail();
-    (await node.next(produce)).reply({ error });
-    if (fails) {
-      await assert.rejects(send, { outcomeUnknown: followsLoss });
-      void producer.send("t", "b");
-    }
-    const next = await node.next(produce);
-    assert.deepEqual(stampOf(next.request), stamp);
-    next.reply({});
-    await producer.close();
+test("keys map to the same partitions as in the other clients", () => {
+  const text = readFileSync(join(__dirname, "../../../partitioner.json"), "utf8");
+  const vectors = JSON.parse(text) as { key_hex: string; partitions: number; murmur2: number; crc32: number }[];
+  assert.notEqual(vectors.length, 0);
+  for (const { key_hex, partitions, murmur2, crc32 } of vectors) {
+    const key = Buffer.from(key_hex, "hex");
+    assert.deepEqual([partitionFor(key, partitions), partitionFor(key, partitions, "crc32")], [murmur2, crc32]);
   }
 });
 
-test("an invalid record fails alone, and a duplicate by ID does not cover records without one", async (t) => {
-  const { node, client } = await setUp(t);
-  const producer = client.producer();
-  const [invalid, known, plain] = [
-    producer.send("t", "a"),
-    producer.send("t", "b", { messageId: "b" }),
-    producer.send("t", "c"),
-  ];
-  const recordErrors = [{ index: 0, error: failure("INVALID_RECORD") }];
-  (await node.next(produce)).reply({ error: failure("INVALID_ARGUMENT", "FAIL", { subject: "s" }), recordErrors });
-  (await node.next(produce)).reply({ duplicate: true, baseOffset: 3n });
-  const rest = await node.next(produce);
-  assert.deepEqual([valuesOf(rest.request), stampOf(rest.request)], [["c"], [1n, 0n, 2n]]);
-  rest.reply({ baseOffset: 9n });
-  await assert.rejects(invalid, { reason: "INVALID_RECORD" });
-  assert.deepEqual([(await known).offset, (await plain).offset], [3n, 9n]);
-});
+describe("a producer", { concurrency: 3, skip }, () => {
+  const setUp = useNode();
 
-test("message IDs cause one warning for each topic that is known to ignore them", async (t) => {
-  const { node, client, warnings } = await setUp(t);
-  node.on(produce, (call) => call.reply({}));
-  node.on(Admin.method.getTopic, (call) => {
-    if (call.request.topic === "denied") call.refuse("PERMISSION_DENIED");
-    else call.reply({ config: call.request.topic === "window" ? { dedupWindow: { seconds: 60n } } : {} });
+  test("records and batches stay in order behind the lookup of their topic", async (t) => {
+    const { client, topic } = await setUp(t);
+    const producer = client.producer();
+    const sent = numbers(1000).map((value, index) =>
+      index % 100 === 7 ? producer.sendBatch(topic, [value], { partition: 0 }) : producer.send(topic, value),
+    );
+    await producer.flush();
+    assert.deepEqual(
+      (await Promise.all(sent)).map(({ offset }) => String(offset)),
+      numbers(1000),
+    );
   });
-  const producer = client.producer();
-  await producer.send("no-ids", "v");
-  for (const topic of ["t", "t", "window", "denied"]) await producer.send(topic, "v", { messageId: "id" });
-  await producer.flush();
-  assert.deepEqual(warnings, ["flotilla: topic t has no dedupWindowMs, so message IDs do not prevent duplicates"]);
-});
 
-test("a batch follows a leader hint, and leaves a replaced leader that does not respond", async (t) => {
-  const { node, client } = await setUp(t);
-  const other = await FakeNode.start(t);
-  const send = client.producer().send("t", "a");
-  const leader = { endpoint: other.endpoint, leaderEpoch: 2n };
-  (await node.next(produce)).reply({ error: { ...failure("NOT_LEADER", "REFRESH_METADATA"), leader } });
-  assert.equal((await other.next(produce)).headers["flotilla-cluster-id"], "fake");
-  node.metadata.leaderEpoch = 3n;
-  (await node.next(produce)).reply({ baseOffset: 4n });
-  assert.equal((await send).offset, 4n);
-});
-
-test("a failure that nothing awaits is reported once, without an unhandled rejection", async (t) => {
-  const { node, client, warnings } = await setUp(t);
-  node.on(produce, (call) => call.reply({ error: failure("PERMISSION_DENIED") }));
-  const producer = client.producer();
-  void producer.send("t", "a");
-  await assert.rejects(producer.flush(), PermissionDeniedError);
-  await producer.flush();
-  assert.match(warnings.join(), /not awaited/);
-  void producer.send("t", "b");
-  await assert.rejects(client.close(), PermissionDeniedError);
-  assert.throws(() => producer.send("t", "c"), ClosedError);
-});
-
-test("ready waits for buffer space, and an aborted close reports what may be stored", async (t) => {
-  const { node, client } = await setUp(t);
-  const producer = client.producer({ bufferBytes: 1024 });
-  const sent = producer.send("t", "a".repeat(1024));
-  await node.next(produce);
-  const queued = producer.send("t", "b");
-  await assert.rejects(producer.ready({ signal: AbortSignal.abort() }), { name: "AbortError" });
-  await assert.rejects(producer.close({ signal: AbortSignal.abort() }), { name: "AbortError" });
-  await assert.rejects(sent, { reason: "CLOSED", outcomeUnknown: true });
-  await assert.rejects(queued, { reason: "CLOSED", outcomeUnknown: false });
-});
-
-test("a topic that waits leaves buffer space for another", async (t) => {
-  const { node, client } = await setUp(t);
-  const producer = client.producer({ bufferBytes: 8192 });
-  const sent = producer.send("t", "a".repeat(7200));
-  const call = await node.next(produce);
-  await assert.rejects(producer.ready({ topic: "t", signal: AbortSignal.abort() }), { name: "AbortError" });
-  await producer.ready({ topic: "other", signal: AbortSignal.abort() });
-  call.reply({});
-  await producer.ready({ topic: "t" });
-  await sent;
-});
-
-test("a throttled producer sends nothing, and reports the quota at its timeout", async (t) => {
-  const { node, client } = await setUp(t);
-  node.on(produce, (call) => call.reply({ throttleTimeMs: 3_600_000n }));
-  const producer = client.producer();
-  await producer.send("t", "a");
-  const send = producer.send("t", "b");
-  const { hrtime } = process;
-  t.mock.method(process, "hrtime", () => [hrtime()[0] + 121, 0]);
-  await assert.rejects(send, { name: "ThrottledError", outcomeUnknown: false });
-});
-
-test("a record above the topic's limit fails before it is sent, without its neighbors", async (t) => {
-  const { node, client } = await setUp(t);
-  const producer = client.producer({ batchBytes: 8 << 20 });
-  const allowed = "a".repeat(2 << 20);
-  const before = producer.send("t", allowed);
-  const refused = assert.rejects(producer.send("t", `${allowed}a`), {
-    reason: "BATCH_TOO_LARGE",
-    message: /2097153 bytes.*2097152.*raise maxBatchBytes of topic t/,
+  test("all fields arrive, and the caller can reuse its buffers", async (t) => {
+    const { client, topic } = await setUp(t);
+    const bytes = new Uint8Array([0, 1, 2, 3]).subarray(1, 3);
+    const fields = { key: "é", messageId: "id", routingKey: "eu.de", timestampMs: 2 ** 41 + 1 };
+    const producer = client.producer();
+    void producer.send(topic, bytes, { ...fields, headers: new Map([["ü", bytes]]) });
+    bytes.fill(9);
+    void producer.send(topic, null, { key: "", headers: new Set([["a", ""] as const, ["a", "b"] as const]) });
+    const receipt = await producer.send(topic, new Uint8Array(), { messageId: "id" });
+    assert.deepEqual(receipt, { topic, partition: 0, offset: 0n, duplicate: true });
+    assert.deepEqual(JSON.parse(JSON.stringify(receipt)), { ...receipt, offset: "0" });
+    const records = [];
+    for await (const record of await client.reader(topic, { untilEnd: true })) records.push(record.toJSON());
+    const [value, key, common] = [Buffer.of(1, 2), Buffer.from("é"), { topic, partition: 0, schemaId: null }];
+    const headers = Object.entries({ ü: value, "routing-key": Buffer.from("eu.de") });
+    const repeated = ["", "b"].map((text) => ["a", Buffer.from(text)]);
+    const { timestampMs } = records[1] ?? {};
+    assert.deepEqual(records, [
+      { ...common, offset: "0", value, key, headers, messageId: "id", timestampMs: fields.timestampMs },
+      { ...common, offset: "1", value: null, key: Buffer.of(), headers: repeated, messageId: null, timestampMs },
+    ]);
   });
-  const after = producer.send("t", "b");
-  (await node.next(Admin.method.getTopic)).reply({ config: { maxBatchBytes: 2 << 20 } });
-  const sent = await node.next(produce);
-  assert.deepEqual(valuesOf(sent.request), [allowed, "b"]);
-  sent.reply({});
-  await Promise.all([before, refused, after]);
+
+  test("a failure is reported once, by its promise or else by flush", async (t) => {
+    const { client, topic, warnings } = await setUp(t);
+    const producer = client.producer();
+    for (const [send, reason] of [
+      [() => producer.send("missing", ""), "UNKNOWN_TOPIC_OR_PARTITION"],
+      [() => producer.send(topic, "", { partition: 1 }), "UNKNOWN_TOPIC_OR_PARTITION"],
+      [() => producer.send(topic, REFUSED), "BATCH_TOO_LARGE"],
+    ] as const) {
+      await assert.rejects(send(), { reason });
+      await producer.flush();
+      const ignored = send();
+      const stored = producer.send(topic, "");
+      await assert.rejects(producer.flush(), { reason });
+      await producer.flush();
+      await assert.rejects(ignored, { reason });
+      assert.equal((await stored).duplicate, false);
+    }
+    assert.match(warnings.join(), /not awaited yet has failed.*missing/);
+    void producer.send(topic, REFUSED);
+    await assert.rejects(client.close(), { reason: "BATCH_TOO_LARGE" });
+    assert.throws(() => producer.send(topic, ""), { name: "ClosedError" });
+  });
+
+  test("ready waits for buffer space, except for another topic, and an aborted close fails the rest", async (t) => {
+    const { server, topic } = await setUp(t);
+    const proxy = await startProxy(t, server.endpoint);
+    const client = await connect(proxy.endpoint, { forward: true });
+    const producer = client.producer({ bufferBytes: 8000, compression: "none" });
+    await producer.send(topic, "");
+    proxy.pause();
+    const held = producer.send(topic, Buffer.alloc(7100));
+    await assert.rejects(producer.ready({ topic, signal: AbortSignal.timeout(10) }), { name: "TimeoutError" });
+    await producer.ready({ topic: "other" });
+    await assert.rejects(producer.close({ signal: AbortSignal.abort("planned") }), (error) => error === "planned");
+    await assert.rejects(held, { outcomeUnknown: true });
+    await producer.ready({ topic });
+    await client.close();
+  });
+
+  test("a loop that awaits only ready stores all records", async (t) => {
+    const { client, topic } = await setUp(t);
+    const producer = client.producer({ bufferBytes: 20_000 });
+    for (const value of numbers(5000)) {
+      void producer.send(topic, value);
+      await producer.ready({ topic });
+    }
+    await producer.close();
+    assert.equal(JSON.stringify(await client.listOffsets(topic)), '{"0":"5000"}');
+  });
+
+  test("the process ends by itself, and fails if it loses an ignored record", async (t) => {
+    const { server, topic } = await setUp(t);
+    const send = (name: string) => `client.producer().send("${name}", "v");`;
+    const cases = [
+      ["", 0, /^$/],
+      [send(topic), 0, /^$/],
+      [send("missing"), 1, /exiting with code 1.*missing/],
+      [`${send(topic)} process.exit();`, 1, /exited before client.close/],
+    ] as const;
+    for (const [source, expected, message] of cases) {
+      const { code, stderr } = await runApplication(source, server);
+      assert.equal(code, expected, stderr);
+      assert.match(stderr, message);
+    }
+  });
 });

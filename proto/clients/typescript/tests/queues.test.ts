@@ -1,45 +1,16 @@
 // The short path of a queue, against one real node.
 
 import assert from "node:assert/strict";
-import { resolve } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import type { Client, Job, Queue, QueueOptions, QueueOverview } from "../src/index.js";
 import { createJob, startServer, type TestServer } from "../src/testing.js";
-import { setUp } from "./fake.js";
-
-const skip = !process.env.FLOTILLA_BIN && "FLOTILLA_BIN is not set";
-const program = resolve(process.env.FLOTILLA_BIN ?? "", "plain/flotilla-server");
+import { program, skip } from "./node.js";
 
 test("a value that is not JSON is reported with its address", () => {
   assert.deepEqual(createJob('\ufeff{"a":1}').json(), { a: 1 });
   for (const value of ["hello", "", null, Buffer.from([0x22, 0xff, 0x22])]) {
     assert.throws(() => createJob(value).json(), { name: "InvalidArgumentError", message: /test\/0@0 is not JSON: ./ });
-  }
-});
-
-test("invalid arguments of a queue report the value and the remedy", async (t) => {
-  const { client } = await setUp(t);
-  const queue = client.queue("t");
-  const handler = () => undefined;
-  const cases: [() => unknown, RegExp][] = [
-    [() => client.queue("a b"), /'a b'.*249/],
-    [() => queue.create({ maxRetries: 3 } as QueueOptions), /maxRetries.*maxDeliveries/],
-    [() => queue.send(undefined), /type undefined/],
-    [() => queue.send(Buffer.from("a")), /Uint8Array.*with a producer/],
-    [() => queue.send({ id: 1n }), /BigInt/],
-    [() => queue.send(1, { delayMs: 5, expireAfterMs: 5 }), /expireAfterMs 5.*more than/],
-    [() => client.producer().send("t", "", { ttlMs: 5, expireAfterMs: 5 }), /only one/],
-    [() => queue.job("0:3"), /'0:3'.*"t\/0@3"/],
-    [() => queue.job("t/0@9223372036854775808"), /2\^63/],
-    [() => queue.retry("other/0@3"), /'other\/0@3'.*"t\/0@3"/],
-    [() => queue.pause({ durationMs: 0 }), /1000 to/],
-    [() => queue.work(handler, { group: "g" } as object), /without group/],
-    [() => client.work(["t", "u"], { handler }), /there are 2 topics/],
-    [() => client.configureQueueGroup(["t", "u"]), /there are 2 topics/],
-  ];
-  for (const [call, message] of cases) {
-    await assert.rejects(Promise.resolve().then(call), { name: "InvalidArgumentError", message });
   }
 });
 

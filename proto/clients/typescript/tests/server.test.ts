@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -17,9 +17,7 @@ import {
   TransactionAbortedError,
 } from "../src/index.js";
 import { startServer, type TestServer } from "../src/testing.js";
-
-const skip = !process.env.FLOTILLA_BIN && "FLOTILLA_BIN is not set";
-const program = resolve(process.env.FLOTILLA_BIN ?? "", "plain/flotilla-server");
+import { program, skip } from "./node.js";
 
 describe("a node from the fixture", { concurrency: 3, skip }, () => {
   let server: TestServer;
@@ -166,7 +164,7 @@ describe("a node from the fixture", { concurrency: 3, skip }, () => {
     await fill(group, ["cancel", "reschedule", "late"]);
     const settings = { unique: "true", unlimited_attempts: "true", max_releases: "5", isolate_after: "3" };
     assert.deepEqual((await client.configureQueueGroup(group, { group, settings })).settings, settings);
-    await using receiver = client.receiver(group, { group, leaseMs: 3_600_000 });
+    await using receiver = client.receiver(group, { group, leaseMs: 3_600_000, autoExtend: false });
     const [cancelled, rescheduled, late] = await receive(receiver, 3);
     assert(cancelled && rescheduled && late);
     const options = { group, revokeLeases: true };
@@ -183,7 +181,7 @@ describe("a node from the fixture", { concurrency: 3, skip }, () => {
   test("a receiver settles each job once, and releases the rest on close", async () => {
     const group = "batch";
     await fill(group, ["ack", "retry", "release", "extend", "expire"]);
-    const receiver = client.receiver(group, { group });
+    const receiver = client.receiver(group, { group, autoExtend: false });
     const [acked, retried, released, extended, expired] = await receive(receiver, 5);
     assert(acked && retried && released && extended && expired);
     await Promise.all([

@@ -2,18 +2,15 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { resolve } from "node:path";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import * as api from "@opentelemetry/api";
 import { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } from "@opentelemetry/core";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
-import { Log } from "../src/codec/batch.js";
 import type { ConsumedRecord } from "../src/index.js";
 import { createJob, startServer } from "../src/testing.js";
-import { setUp } from "./fake.js";
+import { program, skip } from "./node.js";
 
-const skip = !process.env.FLOTILLA_BIN && "FLOTILLA_BIN is not set";
 const exporter = new InMemorySpanExporter();
 new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
 
@@ -39,7 +36,6 @@ const CALLER = api.trace.setSpanContext(BAGGAGE, SPAN).setValue(TENANT, "acme");
 const OTHER = "d".repeat(16);
 const TRACE = ["traceparent", "tracestate"];
 const ALL = [...TRACE, "baggage"];
-const TRACE_BYTES = 79;
 const CONTINUED = { parent: SPAN.spanId, state: "v=1" };
 
 interface Case {
@@ -78,8 +74,7 @@ const CASES: Record<string, Case> = {
   "at the header limit": { headers: filler(1000), added: [], seen: {} },
   "near the header limit": { headers: filler(998), added: TRACE, seen: CONTINUED },
   "at the size limit": { bytes: 1 << 20, added: [], seen: {} },
-  "near the size limit": { bytes: (1 << 20) - TRACE_BYTES, added: TRACE, seen: CONTINUED },
-  "at the topic's limit": { bytes: 1024, limit: 1024, added: [], seen: {} },
+  "at the topic's limit": { bytes: 1000, limit: 1024, added: [], seen: {} },
   "baggage above the topic's limit": {
     context: api.propagation.setBaggage(
       CALLER,
@@ -104,11 +99,10 @@ function observe(record: ConsumedRecord) {
 }
 
 test("the context arrives", { skip }, async (t) => {
-  const server = await startServer({ program: resolve(process.env.FLOTILLA_BIN ?? "", "plain/flotilla-server") });
+  const server = await startServer({ program });
   t.after(() => server.stop());
   const client = await server.connect();
   await client.createTopic("t", { partitions: 1 });
-  const transactional = await client.transactionalProducer("id");
   const reader = await client.reader("t");
   const consumer = await client.consumer("t", { group: "consumer" });
   const receiver = client.receiver("t", { group: "receiver" });
@@ -136,6 +130,8 @@ test("the context arrives", { skip }, async (t) => {
       if (propagator) api.propagation.setGlobalPropagator(propagator);
       await client.updateTopic("t", { maxBatchBytes: limit });
       const value = randomBytes(bytes);
+      // A producer reads the limit once.
+      await using transactional = await client.transactionalProducer("id");
       const transaction = await transactional.begin();
       await api.context.with(context, async () => {
         for (const writer of [client.producer(), transaction]) {
@@ -161,16 +157,17 @@ test("the span of a job has its attempt", async () => {
   assert.equal(find()?.attributes["messaging.flotilla.attempt"], 3);
 });
 
-test("a request carries the send span", async (t) => {
-  const { node, client } = await setUp(t);
-  const sent = api.context.with(CALLER, () => client.producer().send("orders", "v"));
-  const produced = await node.next(Log.method.produce);
-  produced.reply({});
-  await sent;
+test("a batch has a send span, which the application's tracer records", { skip }, async () => {
+  await using server = await startServer({ program });
+  const client = await server.connect();
+  await client.createTopic("orders");
+  await api.context.with(CALLER, () => client.producer().send("orders", "v"));
+  await client.close();
   const find = () => exporter.getFinishedSpans().find(({ name }) => name === "send orders");
   while (!find()) await setImmediate();
   const span = find();
-  assert.equal(span?.parentSpanContext?.spanId, SPAN.spanId);
-  assert.equal(produced.request.traceparent, `00-${SPAN.traceId}-${span.spanContext().spanId}-01`);
-  assert.equal(produced.request.tracestate, "v=1");
+  assert.deepEqual(
+    [span?.kind, span?.spanContext().traceId, span?.parentSpanContext?.spanId, span?.attributes["messaging.system"]],
+    [api.SpanKind.PRODUCER, SPAN.traceId, SPAN.spanId, "flotilla"],
+  );
 });

@@ -1,11 +1,10 @@
 // Jobs for the unit tests of handlers.
 
-import { create } from "@bufbuild/protobuf";
+import { addon } from "../calls.js";
 import * as check from "../check.js";
-import { DeliverySchema } from "../generated/flotilla/v1/queue_pb.js";
+import { Job } from "../job.js";
 import type { RecordOptions } from "../options.js";
-import { prepare, RECORD_RULES } from "../produce/record.js";
-import { Job } from "../queue/job.js";
+import { checkValue } from "../outbox.js";
 import type { Data } from "../records.js";
 
 export interface JobFields extends Omit<RecordOptions, "delayMs" | "expireAfterMs" | "ttlMs"> {
@@ -24,36 +23,23 @@ export interface JobFields extends Omit<RecordOptions, "delayMs" | "expireAfterM
   cancelSignal?: AbortSignal | undefined;
 }
 
-const { key, headers, messageId, routingKey, timestampMs } = RECORD_RULES;
-const RULES: check.Rules<JobFields> = {
-  ...{ key, headers, messageId, routingKey, timestampMs },
-  topic: check.name,
-  partition: check.partition,
-  offset: check.offset,
-  attempt: check.integer(1, 1000),
-  schemaId: check.integer(1, 2 ** 31 - 1),
-  signal: check.signal,
-  cancelSignal: check.signal,
-};
-
 /** Creates a job that you can pass to a handler without a cluster. */
 export function createJob(value: Data | null, fields: JobFields = {}): Job {
-  check.options(fields, RULES);
-  const { topic = "test", partition, offset, attempt = 1, schemaId, signal = new AbortController().signal } = fields;
-  const { cancelSignal = new AbortController().signal } = fields;
-  const { wire: record, timestampMs } = prepare(value, fields);
-  const delivery = create(DeliverySchema, {
-    topic,
-    partition,
-    offset,
-    record,
-    schemaId,
-    timestampMs: BigInt(timestampMs),
-    deliveryCount: attempt,
-  });
-  return new Job(delivery, "test", {
-    controller: { signal },
-    isLost: () => signal.aborted,
-    cancelSignal: () => cancelSignal,
-  });
+  check.options(
+    fields,
+    "key headers messageId routingKey timestampMs topic partition offset attempt schemaId signal cancelSignal",
+  );
+  const { topic = "test", partition = 0, offset = 0n, attempt = 1, timestampMs = Date.now() } = fields;
+  const { messageId = null, schemaId = null } = fields;
+  const { signal = new AbortController().signal, cancelSignal = new AbortController().signal } = fields;
+  checkValue(value);
+  addon.checkTopic("topic", topic);
+  check.range("partition", partition, 0, 9999);
+  check.that("offset", offset, typeof offset === "bigint" && offset >= 0n, "a bigint from 0, such as 42n");
+  check.range("attempt", attempt, 1, 1000);
+  check.range("schemaId", fields.schemaId, 1, 2 ** 31 - 1);
+  const [key, bytes, headers] = addon.encodeRecord({ ...fields, value });
+  const record = { topic, partition, offset, value: bytes, key, headers, timestampMs, messageId, schemaId };
+  const lease = { isLost: () => signal.aborted, signal: () => signal, cancelSignal: () => cancelSignal };
+  return new Job(record, attempt, "test", lease);
 }

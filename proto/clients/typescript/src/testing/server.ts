@@ -8,7 +8,6 @@ import { join } from "node:path";
 import * as check from "../check.js";
 import { type Client, open } from "../client.js";
 import { closed, createError, describe, invalid } from "../errors.js";
-import { loadSettings } from "../net/settings.js";
 import type { CallOptions, ClientOptions } from "../options.js";
 import { deferred, now, sleep } from "../waiting.js";
 
@@ -38,17 +37,6 @@ const SETTINGS = {
   "broker.disk.hard_free_bytes": 0,
 };
 
-const RULES: check.Rules<ServerOptions> = {
-  program: check.text,
-  settings: check.rule(
-    "an object whose values are strings, numbers or booleans",
-    (value) =>
-      check.isPlainObject(value) && Object.values(value).every((item) => /^(string|number|boolean)$/.test(typeof item)),
-  ),
-  timeoutMs: check.milliseconds(1, check.DAY_MS),
-  signal: check.signal,
-};
-
 /** The servers to kill if the process exits first. */
 const running = new Set<TestServer>();
 
@@ -58,7 +46,13 @@ function discardAll(): void {
 
 /** Starts a single node on free loopback ports, with its data in a temporary directory. Resolves when it is ready. */
 export async function startServer(options: ServerOptions = {}): Promise<TestServer> {
-  check.options(options, RULES);
+  check.options(options, "program settings timeoutMs signal");
+  const { program, settings = {} } = options;
+  check.that("program", program, program === undefined || (typeof program === "string" && program !== ""), "a path");
+  const isScalar = (value: unknown) => ["string", "number", "boolean"].includes(typeof value);
+  const isValid = check.isPlainObject(settings) && Object.values(settings).every(isScalar);
+  check.that("settings", settings, isValid, "an object whose values are strings, numbers or booleans");
+  check.range("timeoutMs", options.timeoutMs, 1, check.DAY_MS);
   options.signal?.throwIfAborted();
   const server = new TestServer();
   try {
@@ -90,7 +84,7 @@ export class TestServer {
   /** Connects a client that ignores the `FLOTILLA_` variables. {@link stop} closes it. */
   async connect(options: ClientOptions = {}): Promise<Client> {
     if (this.#stopped) throw closed("test server");
-    const client = await open(await loadSettings(this.endpoint, options, {}), options);
+    const client = await open(this.endpoint, options, {});
     this.#clients.push(client);
     return client;
   }
