@@ -40,8 +40,9 @@ export function options<T extends object, S extends string>(
 ): void {
   let valid = namesOf.get(names);
   if (!valid) namesOf.set(names, (valid = new Set(names.split(" "))));
-  if (!isPlainObject(given))
+  if (!isPlainObject(given)) {
     that("options", given, false, `an object such as { ${[...valid].slice(0, 2).join(", ")} }`);
+  }
   for (const name of Object.keys(given)) {
     if (!valid.has(name)) throw invalid(`unknown option "${name}": the valid options are ${[...valid].join(", ")}`);
     const value: unknown = given[name as keyof T];

@@ -41,7 +41,7 @@ export class Job extends ConsumedRecord {
 
   /**
    * Aborted when the job is cancelled, so that the handler can stop early. The lease remains valid, and any outcome except
-   * an acknowledgement cancels the job. A receiver notices a cancellation only in `extend`.
+   * an acknowledgement cancels the job. A receiver notices a cancellation when it extends the lease.
    */
   get cancelSignal(): AbortSignal {
     return this.#lease.cancelSignal();

@@ -129,8 +129,9 @@ export abstract class Poller implements AsyncIterable<ConsumedRecord> {
       }
       const records = [];
       for (const bytes of polled ?? []) {
-        for (const chunk = new Chunk(bytes); !chunk.hasEnded;)
+        for (const chunk = new Chunk(bytes); !chunk.hasEnded;) {
           records.push(new ConsumedRecord(chunk.next(), this.#group));
+        }
       }
       return records;
     }

@@ -21,8 +21,9 @@ export class Reader extends Poller {
     const { partitions, start } = options;
     const unread =
       types.isMap(start) && Array.isArray(partitions) && [...start.keys()].filter((it) => !partitions.includes(it));
-    if (unread && unread.length > 0)
+    if (unread && unread.length > 0) {
       throw invalid(`start has partition ${unread.join()}: remove it, or add it to partitions`);
+    }
     const reader = new Reader(session, callNow(session.handle, "reader", { ...options, topic }));
     try {
       await call(reader.handle, "open");

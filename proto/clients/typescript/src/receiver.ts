@@ -11,12 +11,13 @@ import { Chunk } from "./records.js";
 import { CLOSE_TIMEOUT_MS, type Session } from "./session.js";
 import { Condition, now } from "./waiting.js";
 
+/** Jobs are requested only during a call, so a shorter wait would miss those that are available. */
 const RECEIVE_MIN_MS = 50;
 
 /**
  * A job from `Receiver.receive`. Its methods resolve when the cluster has accepted the outcome, and reject with
  * `FencedError` if the lease was lost. From feature level 17, `ack` still succeeds until the job is delivered again or
- * dead-lettered. Calls in the same turn of the event loop share a request.
+ * dead-lettered. Concurrent calls share requests.
  */
 export class ReceivedJob extends Job {
   readonly #receiver: Receiver;
@@ -95,12 +96,12 @@ export class Receiver {
     if (this.#closed) throw closed("receiver");
     const signals = [signal, this.#closing.signal];
     await callUntil(this.#handle, "open", {}, undefined, signals);
-    // A shorter wait could miss jobs that are available, because they are requested only now.
     const deadline = now() + Math.max(timeoutMs ?? Infinity, RECEIVE_MIN_MS);
     let jobs;
     // Concurrent calls take turns.
-    while (this.#isReceiving && now() < deadline && !signal?.aborted)
+    while (this.#isReceiving && now() < deadline && !signal?.aborted) {
       await this.#changed.wait(deadline - now(), signal);
+    }
     if (!this.#isReceiving) {
       this.#isReceiving = true;
       const leftMs = timeoutMs === undefined ? undefined : deadline - now();

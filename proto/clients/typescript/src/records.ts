@@ -60,8 +60,9 @@ export class Chunk {
     const value = this.#data();
     const key = this.#data();
     const headers: [string, Buffer][] = [];
-    for (let left = this.#integer(); left > 0; left--)
+    for (let left = this.#integer(); left > 0; left--) {
       headers.push([this.#text() ?? "", this.#data() ?? Buffer.alloc(0)]);
+    }
     const messageId = this.#text();
     const schemaId = this.#integer();
     return {

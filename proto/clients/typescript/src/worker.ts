@@ -202,8 +202,9 @@ export class Worker {
       if (isOutcome(error)) return { ...settlementOf(error), stack: stackOf(error) };
       if (this.#abandoning.signal.aborted) return { outcome: "release" };
       // The Rust client has logged a timeout.
-      if (error instanceof HandlerTimeout || isCancellation(error))
+      if (error instanceof HandlerTimeout || isCancellation(error)) {
         return { outcome: "retry", reason: reasonOf(error) };
+      }
     } catch {
       // Even `instanceof` throws for some values, such as a revoked proxy.
     }
