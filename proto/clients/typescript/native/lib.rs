@@ -2,6 +2,8 @@
 //!
 //! `src/native.ts` declares its classes. Each thread that loads the package has its own [`Addon`].
 
+#![expect(clippy::trivially_copy_pass_by_ref, reason = "napi takes its `Env` by reference")]
+
 mod convert;
 mod handle;
 mod inbox;

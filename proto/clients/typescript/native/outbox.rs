@@ -1,9 +1,10 @@
 //! Sends records without blocking, and reports their outcomes by batch. JavaScript identifies each by a number.
 
 use crate::handle::{NativeCall, NativeHandle};
+use bytes::Bytes;
 use flotilla_bindings::{Arg, Args, Call, Dialect, Failure, Sender, Task, Value};
-use flotilla_client::Delivery;
 use flotilla_client::types::PartitionId;
+use flotilla_client::{Delivery, Record};
 use napi::bindgen_prelude::{BufferSlice, Object, ToNapiValue, Unknown};
 use napi::{Env, Result};
 use napi_derive::napi;
@@ -14,6 +15,7 @@ use std::task::{Context, Poll, Waker};
 
 /// The number of a record that has failed, with its error or a call that throws it.
 type Failed<'env> = (f64, Unknown<'env>);
+type Deferred = Box<dyn FnOnce() -> Task<Delivery>>;
 
 #[napi]
 pub struct Outbox {
@@ -30,7 +32,7 @@ pub struct Outbox {
 struct Topic {
     /// The send that waits for a lookup or for buffer space, and those that must stay behind it.
     first: Option<(Label, Call<Delivery>)>,
-    behind: VecDeque<(Label, Box<dyn FnOnce() -> Task<Delivery>>)>,
+    behind: VecDeque<(Label, Deferred)>,
     /// The incomplete batches of each partition, oldest first.
     batches: HashMap<PartitionId, VecDeque<Batch>>,
 }
@@ -69,11 +71,13 @@ impl Outbox {
             (context.to_rust(env, topic)?, context.to_rust(env, value)?, context.to_rust(env, key)?);
         let read = || {
             let topic = Arg::new(Dialect::JavaScript, "topic", &topic).topic()?;
-            let mut arguments = options.unwrap_or_default();
-            let partition = arguments.iter().find(|(name, _)| name == "partition");
+            let partition = options.iter().flatten().find(|(name, _)| name == "partition");
             let partition = partition.map(|(name, it)| Arg::new(Dialect::JavaScript, name, it).partition());
-            arguments.extend([("value".to_owned(), value), ("key".to_owned(), key)]);
-            let record = flotilla_bindings::new_record(&Args::new(Dialect::JavaScript, arguments))?;
+            let mut record = match options {
+                Some(options) => flotilla_bindings::new_record(&Args::new(Dialect::JavaScript, options))?,
+                None => Record::default().into(),
+            };
+            (record.timed.record.value, record.timed.record.key) = (data("value", value)?, data("key", key)?);
             Ok((topic, partition.transpose()?, record))
         };
         let (topic, partition, record) = context.unwrap(env, read())?;
@@ -212,6 +216,15 @@ impl Topic {
             !batches.is_empty()
         });
         completed.into_iter().flat_map(|batch| batch.records)
+    }
+}
+
+/// Unlike [`Arg::bytes`], it does not copy a string.
+fn data(name: &str, value: Value) -> flotilla_bindings::Result<Option<Bytes>> {
+    match value {
+        Value::Null => Ok(None),
+        Value::Text(text) => Ok(Some(text.into())),
+        value => Arg::new(Dialect::JavaScript, name, &value).bytes().map(Some),
     }
 }
 

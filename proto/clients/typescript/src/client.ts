@@ -105,9 +105,8 @@ export class Client {
   }
 
   /** Returns the queue groups by name, with their depth, rates and last error. */
-  async listQueues(options: CallOptions = {}): Promise<results.QueueOverview[]> {
-    check.options(options, "signal");
-    return this.#call("list_queues", options);
+  listQueues(options: CallOptions = {}): Promise<results.QueueOverview[]> {
+    return this.#callWithSignal("list_queues", options);
   }
 
   /** Creates a producer. Reuse it, because batching and ordering are per producer. */
@@ -163,9 +162,8 @@ export class Client {
   }
 
   /** Returns a queue group, or rejects with `NotFoundError`. */
-  async describeQueueGroup(group: string, options: CallOptions = {}): Promise<results.QueueGroup> {
-    check.options(options, "signal");
-    return this.#call("describe_queue_group", { ...options, group });
+  describeQueueGroup(group: string, options: CallOptions = {}): Promise<results.QueueGroup> {
+    return this.#callWithSignal("describe_queue_group", options, { group });
   }
 
   /** Counts the unsettled jobs of a queue group. Rejects if a partition stays unavailable. */
@@ -247,15 +245,13 @@ export class Client {
   }
 
   /** Stops a schedule from producing records. */
-  async pauseSchedule(name: string, options: CallOptions = {}): Promise<results.Schedule> {
-    check.options(options, "signal");
-    return this.#call("pause_schedule", { ...options, name });
+  pauseSchedule(name: string, options: CallOptions = {}): Promise<results.Schedule> {
+    return this.#callWithSignal("pause_schedule", options, { name });
   }
 
   /** Resumes a schedule. The times that passed while it was paused are skipped. */
-  async resumeSchedule(name: string, options: CallOptions = {}): Promise<results.Schedule> {
-    check.options(options, "signal");
-    return this.#call("resume_schedule", { ...options, name });
+  resumeSchedule(name: string, options: CallOptions = {}): Promise<results.Schedule> {
+    return this.#callWithSignal("resume_schedule", options, { name });
   }
 
   /** Produces a schedule's record now, in addition to its regular times. */
@@ -277,15 +273,13 @@ export class Client {
   }
 
   /** Returns a topic, or rejects with `NotFoundError`. */
-  async describeTopic(topic: string, options: CallOptions = {}): Promise<results.Topic> {
-    check.options(options, "signal");
-    return this.#call("describe_topic", { ...options, topic });
+  describeTopic(topic: string, options: CallOptions = {}): Promise<results.Topic> {
+    return this.#callWithSignal("describe_topic", options, { topic });
   }
 
   /** Returns all topics that the caller may describe. */
-  async listTopics(options: CallOptions = {}): Promise<results.Topic[]> {
-    check.options(options, "signal");
-    return this.#call("list_topics", options);
+  listTopics(options: CallOptions = {}): Promise<results.Topic[]> {
+    return this.#callWithSignal("list_topics", options);
   }
 
   /** Changes the given settings. Adding partitions changes the mapping of keys to partitions. */
@@ -328,6 +322,11 @@ export class Client {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  async #callWithSignal<T>(method: string, options: CallOptions, args: object = {}): Promise<T> {
+    check.options(options, "signal");
+    return this.#call(method, { ...options, ...args });
   }
 
   #call<T>(method: string, args: object): Promise<T> {

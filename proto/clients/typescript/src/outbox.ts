@@ -199,7 +199,7 @@ export class Outbox {
     const refusal = delivery.failure instanceof FlotillaError ? delivery.failure : undefined;
     this.#hasIgnoredFailure = true;
     if (refusal && session.refused.size < REFUSED_MAX) session.refused.add(delivery);
-    if (now() < this.#warnedAt + WARNING_INTERVAL_MS) return;
+    if (this.#isClosed || now() < this.#warnedAt + WARNING_INTERVAL_MS) return;
     this.#warnedAt = now();
     const error = refusal ?? session.handle.unseenFailure();
     if (error) session.warn(`a send that is not awaited yet has failed: ${error.message}`);

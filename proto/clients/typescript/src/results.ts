@@ -56,7 +56,7 @@ export interface QueueGroup extends QueueSettings {
 }
 
 /** `idle` without workers. `failing` if the last three attempts have failed, or all those of the last hour. */
-export type QueueState = "idle" | "active" | "paused" | "failing";
+export type QueueState = ["idle", "active", "paused", "failing"][number];
 
 /** A queue group's jobs by state, and its recent results. The counts may be slightly stale. */
 export interface QueueOverview {
@@ -138,20 +138,21 @@ export interface GroupLag {
  * `unknown` means that there is no record at the position, and `deleted` that retention has removed it. A job is
  * `settled` if the node no longer knows how it ended.
  */
-export type JobState =
-  | "waiting"
-  | "delayed"
-  | "running"
-  | "retrying"
-  | "dead"
-  | "cancelled"
-  | "finished"
-  | "expired"
-  | "skipped"
-  | "settled"
-  | "uncommitted"
-  | "deleted"
-  | "unknown";
+export type JobState = [
+  "waiting",
+  "delayed",
+  "running",
+  "retrying",
+  "dead",
+  "cancelled",
+  "finished",
+  "expired",
+  "skipped",
+  "settled",
+  "uncommitted",
+  "deleted",
+  "unknown",
+][number];
 
 /** The state of a job in one queue group. Finished, cancelled and skipped jobs have no attempts, error or worker. */
 export interface JobStatus extends JobPosition {

@@ -75,7 +75,7 @@ describe("a client", { skip }, () => {
       [client, "deleteTopic", [], /topic is null/],
       [client, "deleteTopic", ["t", { confirm: ["id"] }], /confirm.*effects of a dry run/],
       [client, "listOffsets", ["t", "end"], /'end'.*'latest'/],
-      [producer, "send", ["t", { id: 1 }], /{'id': 1}.*as JSON/],
+      [producer, "send", ["t", { id: 1 }], /{'id': 1}.*JSON.stringify/],
       [producer, "send", ["t", cycle], /cycle/],
       [producer, "send", ["t", new Uint16Array(1)], /Uint16Array/],
       [producer, "send", ["t"], /value is undefined/],
