@@ -42,7 +42,7 @@ function build() {
   if (error?.code === "ENOENT") fail(`cargo is not in the PATH. Install ${needs}, or use the package of a release.`);
   if (status !== 0) fail(`${error?.message ?? "cargo has failed"}. The build needs ${needs}.`);
   const messages = stdout.split("\n").flatMap((line) => (line.startsWith("{") ? JSON.parse(line) : []));
-  const { filenames } = messages.findLast(({ target }) => target?.kind.includes("cdylib"));
+  const { filenames } = messages.findLast(({ target }) => target?.name === "flotilla_node");
   return filenames.find((file) => /\.(so|dylib|dll)$/.test(file));
 }
 
