@@ -147,9 +147,9 @@ impl Consumer {
         self.seeks.lock().clear();
         let Some(offsets) = offsets else {
             if args.flag("processed_only")? {
-                member.commit_processed().await?
+                member.commit_processed().await?;
             } else {
-                member.commit().await?
+                member.commit().await?;
             }
             if !self.rebalances.has_lost() {
                 return Ok(());
@@ -274,7 +274,7 @@ impl Consumer {
                 (Err(_), _) => {
                     result = Err(Failure::unavailable(
                         "offsets were not committed, because records are not stored yet",
-                    ))
+                    ));
                 }
             }
         }

@@ -11,6 +11,8 @@
 //! - No thread of this crate runs code of the application's language. They report [`Event`]s instead.
 //! - The child of a fork neither uses nor drops what it has inherited.
 
+#![allow(clippy::unit_arg, reason = "a method without a result returns it as a value, like the others")]
+
 mod admin;
 mod args;
 mod consumer;

@@ -44,7 +44,7 @@ impl Reader {
         args.optional("start", |arg| {
             match arg.value {
                 Value::Map(_) => {
-                    starts.extend(arg.pairs(|key, value| Ok((key.partition()?, Position::read(value)?)))?)
+                    starts.extend(arg.pairs(|key, value| Ok((key.partition()?, Position::read(value)?)))?);
                 }
                 _ => default_start = Position::read(arg)?,
             }
@@ -181,7 +181,8 @@ impl Object for Reader {
                 "open" => (*open().await?).into(),
                 "poll" => {
                     let most = source::max_records(&args)?;
-                    let (_, _turn) = (open().await?, self.turn.lock().await);
+                    open().await?;
+                    let _turn = self.turn.lock().await;
                     let polled = self
                         .state
                         .lend(|mut state| Box::pin(async move { Some(state.as_mut()?.poll(most).await) }));
