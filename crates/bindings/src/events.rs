@@ -20,12 +20,21 @@ const RETRIES_WARN_INTERVAL: Duration = Duration::from_secs(60);
 const RETRIES_GAP: Duration = Duration::from_secs(4);
 
 pub enum Event {
-    /// A message at the level `WARN` or `ERROR`.
-    Log { is_error: bool, message: String },
+    /// A message for the application's log.
+    Log { severity: Severity, message: String },
     /// A finished `send` span, which the application's tracer must record.
     Span(Value),
     /// `kind` is `settled`, `timed_out` or `empty`, for the worker that was created with this `id`.
     Notice { id: i64, kind: &'static str, delivery_id: Value, error: Value },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    Info,
+    /// A batch has failed. Its deliveries also have the error.
+    FailedSend,
+    Warning,
+    Error,
 }
 
 pub type Listener = Arc<Events>;
@@ -138,7 +147,13 @@ impl Subscriber for Router {
         });
         let prefix = if is_retry(event.metadata()) { "still " } else { "" };
         let message = format!("{prefix}{}{fields}", message.trim_start_matches(prefix));
-        listener.send(Event::Log { is_error: *event.metadata().level() == Level::ERROR, message });
+        let severity = match event.metadata().target() {
+            flotilla_client::queue::CREATIONS => Severity::Info,
+            flotilla_client::FAILED_SENDS => Severity::FailedSend,
+            _ if *event.metadata().level() == Level::ERROR => Severity::Error,
+            _ => Severity::Warning,
+        };
+        listener.send(Event::Log { severity, message });
     }
 
     fn new_span(&self, _: &span::Attributes) -> span::Id {

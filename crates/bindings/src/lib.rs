@@ -32,7 +32,7 @@ mod value;
 mod worker;
 
 pub use args::{Arg, Args, Dialect};
-pub use events::{Event, Events, Listener};
+pub use events::{Event, Events, Listener, Severity};
 pub use failure::{Failure, Result};
 pub use job::Job;
 pub use producer::{Sender, completion, new_record, partition_for};

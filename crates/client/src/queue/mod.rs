@@ -76,5 +76,8 @@ pub(crate) use transactional::{PendingSettlement, ProposedSettlement};
 
 use flotilla_types::{PartitionId, TopicName};
 
+/// The target of the `tracing` warnings that a worker has created its group.
+pub const CREATIONS: &str = "flotilla_client::queue::creations";
+
 /// A partition.
 type Key = (TopicName, PartitionId);

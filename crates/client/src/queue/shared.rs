@@ -186,7 +186,11 @@ impl Shared {
 
     /// Logs a notice and keeps it for the application.
     pub(crate) fn notify(&self, notice: Notice) {
-        tracing::warn!("queue group {}: {notice}", self.group);
+        if matches!(notice, Notice::GroupCreated { .. } | Notice::FilterSet { .. }) {
+            tracing::warn!(target: super::CREATIONS, "queue group {}: {notice}", self.group);
+        } else {
+            tracing::warn!("queue group {}: {notice}", self.group);
+        }
         self.look(|inside| {
             if inside.notices.len() >= NOTICES_MAX {
                 inside.notices.pop_front();

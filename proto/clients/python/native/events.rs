@@ -1,7 +1,7 @@
 //! The queue through which the clients' threads report to Python without the GIL.
 
 use crate::convert::to_python;
-use flotilla_bindings::{self as bindings, Event, Listener, Value};
+use flotilla_bindings::{self as bindings, Event, Listener, Severity, Value};
 use pyo3::prelude::*;
 use std::collections::VecDeque;
 use std::mem;
@@ -74,7 +74,11 @@ impl Events {
     fn wait(&self, py: Python, seconds: f64) -> Vec<u64> {
         let is_empty = |state: &mut State| state.events.is_empty() && state.woken.is_empty();
         py.detach(|| {
-            drop(self.0.changed.wait_timeout_while(self.0.lock(), Duration::from_secs_f64(seconds), is_empty))
+            drop(self.0.changed.wait_timeout_while(
+                self.0.lock(),
+                Duration::from_secs_f64(seconds),
+                is_empty,
+            ));
         });
         mem::take(&mut self.0.lock().woken)
     }
@@ -82,7 +86,15 @@ impl Events {
     fn pop(&self, py: Python) -> PyResult<Option<Py<PyAny>>> {
         let event = self.0.lock().events.pop_front();
         let fields = event.map(|event| match event {
-            Event::Log { is_error, message } => vec!["log".into(), is_error.into(), message.into()],
+            Event::Log { severity, message } => {
+                // The levels of `logging`.
+                let level = match severity {
+                    Severity::Info => 20,
+                    Severity::FailedSend | Severity::Warning => 30,
+                    Severity::Error => 40,
+                };
+                vec!["log".into(), level.into(), message.into()]
+            }
             Event::Span(span) => vec!["span".into(), span],
             Event::Notice { id, kind, delivery_id, error } => {
                 vec![id.into(), kind.into(), delivery_id, error]

@@ -1,6 +1,6 @@
 //! Passes wake-ups and events from any thread to the event loop.
 
-use flotilla_bindings::{Event, Value};
+use flotilla_bindings::{Event, Severity, Value};
 use napi::Status;
 use napi::bindgen_prelude::Function;
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
@@ -11,9 +11,6 @@ use std::task::{Wake, Waker};
 
 /// While a blocked event loop has this many events to read, log messages and spans are dropped.
 const EVENTS_MAX: usize = 10_000;
-/// Parts of the messages that are no warnings here: a worker has created its group, or a batch has failed. The package
-/// reports only the failures that the application ignores.
-const ROUTINE: [&str; 3] = ["with the default policy", "applies to all its workers", "failed to produce to "];
 
 pub(crate) struct Inbox {
     /// It does not keep the event loop running.
@@ -41,7 +38,8 @@ impl Inbox {
     }
 
     pub(crate) fn report(&self, client: u32, event: Event) {
-        if matches!(&event, Event::Log { message, .. } if ROUTINE.iter().any(|part| message.contains(part))) {
+        // The logger has only warnings. Of the failed sends, the package reports those that the application ignores.
+        if matches!(&event, Event::Log { severity: Severity::Info | Severity::FailedSend, .. }) {
             return;
         }
         self.change(|state| {

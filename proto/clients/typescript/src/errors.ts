@@ -132,12 +132,7 @@ export function fromNative({ reason, message, ...details }: Required<ErrorDetail
 
 /** Names the topic's limit as this package does. */
 function withSizeRemedy(message: string): string {
-  return message
-    .replace("max_batch_bytes", "maxBatchBytes")
-    .replace(
-      /partition (\S+)\/\d+: batch has \d+ bytes, limit \d+$/,
-      "$&; split it, or raise maxBatchBytes of topic $1",
-    );
+  return message.replace("max_batch_bytes", "maxBatchBytes");
 }
 
 /** Returns a copy of `error` with some fields replaced. */

@@ -40,7 +40,7 @@ class Dispatcher:
         with self._lock:
             while event := self.events.pop():
                 if event[0] == "log":
-                    (log.error if event[1] else log.warning)("%s", event[2])
+                    log.log(event[1], "%s", event[2])
                 elif event[0] == "span":
                     _tracing.record(event[1])
                 elif receive := self.workers.get(event[0]):
