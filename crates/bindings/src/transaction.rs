@@ -96,7 +96,7 @@ impl Shared {
             Ok::<_, Failure>(builder.options(self.options.clone()).start().await?)
         };
         let producer = self.producer.get_or_try_init(start).await?;
-        let outcome = producer.outcome().await?;
+        let outcome = producer.last_outcome().await?;
         if let Some(state) = self.last_commit.lock().take() {
             *state.lock() = if outcome == Ended::Committed { State::Committed } else { State::Aborted };
         }

@@ -52,7 +52,7 @@ def main() -> None:
     if sys.argv[1:] != ["--check"]:
         target.write_text(source)
     elif target.read_text() != source:
-        sys.exit(f"{target} is outdated; run scripts/generate-clients")
+        sys.exit(f"{target} is outdated; run {__file__}")
 
 
 if __name__ == "__main__":

@@ -163,7 +163,12 @@ impl TransactionalProducer {
     /// coordinator does not respond. A commit that failed as [retriable](TransactionError::Retriable) is
     /// retried with the same epoch, so it is applied at most once. Returns [`Ended::Aborted`] before the
     /// first transaction.
-    pub async fn outcome(&self) -> Result<Ended, TransactionError> {
+    pub async fn outcome(&mut self) -> Result<Ended, TransactionError> {
+        self.last_outcome().await
+    }
+
+    /// Like [`Self::outcome`], for use with [`Self::begin_owned`]. It waits for the end of an open transaction.
+    pub async fn last_outcome(&self) -> Result<Ended, TransactionError> {
         let mut session = self.core.session.lock().await;
         match self.core.settle(&mut session).await {
             Ok(()) => Ok(session.last),

@@ -47,7 +47,7 @@ def letters_done(progress: DeadLetterProgress) -> int:
         causes = "; ".join(failure.cause for failure in progress.failures)
         message = f"{progress.failed} dead letter(s) failed and {progress.done} succeeded: {causes}"
         raise FlotillaError(message, metadata={"done": str(progress.done), "failed": str(progress.failed)})
-    return progress.done
+    return int(progress.done)
 
 
 def leases(jobs: Jobs) -> list[object]:
