@@ -1,8 +1,7 @@
 // Builds the addon with Cargo and copies it to addons/. FLOTILLA_ADDON names a library to copy instead.
-// With --if-missing, an addon of any platform that is already there suffices.
 
 import { spawnSync } from "node:child_process";
-import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync } from "node:fs";
 import { join, resolve } from "node:path";
 
 const PACKAGE = join(import.meta.dirname, "..");
@@ -50,10 +49,7 @@ function build() {
 const given = process.env.FLOTILLA_ADDON && resolve(process.env.INIT_CWD ?? "", process.env.FLOTILLA_ADDON);
 if (given && !existsSync(given)) fail(`FLOTILLA_ADDON is ${given}, which does not exist. Correct it, or unset it.`);
 mkdirSync(ADDONS, { recursive: true });
-const hasAddon = readdirSync(ADDONS).some((file) => /^flotilla\..+\.node$/.test(file));
-if (given || !hasAddon || !process.argv.includes("--if-missing")) {
-  // Overwriting the file in place would crash the processes that have loaded it.
-  const temporary = join(ADDONS, `${process.pid}.tmp`);
-  copyFileSync(given || build(), temporary);
-  renameSync(temporary, join(ADDONS, NAME));
-}
+// Overwriting the file in place would crash the processes that have loaded it.
+const temporary = join(ADDONS, `${process.pid}.tmp`);
+copyFileSync(given || build(), temporary);
+renameSync(temporary, join(ADDONS, NAME));

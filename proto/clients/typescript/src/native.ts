@@ -60,7 +60,7 @@ function load(): Exports {
   throw new Error(
     `flotilla-client cannot find its addon ${name}. For a bundle, copy node_modules/flotilla-client/addons/${name} ` +
       "into the bundle's directory. If the package does not have that file, build it on this platform with " +
-      "`npm run build:native && npm pack` in proto/clients/typescript of a clone, which needs Rust.",
+      "`npm pack` in proto/clients/typescript of a clone, which needs Rust.",
   );
 }
 
