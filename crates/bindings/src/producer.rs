@@ -155,6 +155,11 @@ impl Producer {
         })
     }
 
+    pub(crate) fn try_send(&self, topic: &str, record: Record) -> Option<Delivery> {
+        let producer = self.producer.get().filter(|_| !self.is_closed.load(Ordering::Relaxed))?;
+        producer.send(topic, record.schema_id(self.schema_id)).now_or_never()?.ok()
+    }
+
     async fn open(&self) -> Result<&flotilla_client::Producer> {
         if self.is_closed.load(Ordering::Relaxed) {
             return Err(Failure::closed("producer"));

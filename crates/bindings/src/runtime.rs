@@ -3,10 +3,11 @@
 use crate::args::{Args, Dialect};
 use crate::events::{self, Listener};
 use crate::failure::{Failure, Result};
-use crate::producer::Sender;
+use crate::producer::{Producer, Sender};
 use crate::session::Session;
 use crate::source::Source;
 use crate::value::Value;
+use flotilla_client::{Delivery, Record};
 use flotilla_types::trace::Carried;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -135,7 +136,14 @@ impl Handle {
         self.runtime.is_inherited()
     }
 
-    /// `None` if the object is no source, or cannot be used.
+    /// Of a producer: buffers a record if that succeeds without waiting. After `None`, use [`Sender::send`].
+    pub fn try_send(&self, topic: &str, record: Record) -> Option<Delivery> {
+        let producer =
+            self.downcast::<Producer>().filter(|_| !self.runtime.is_stopped.load(Ordering::Acquire))?;
+        self.runtime.enter(|| producer.try_send(topic, record)).ok()?
+    }
+
+    /// `None` unless the object is a reader or a consumer of this process.
     pub fn source(&self) -> Option<&dyn Source> {
         self.object().as_source().filter(|_| !self.is_inherited())
     }

@@ -7,6 +7,13 @@ from pathlib import Path
 
 PACKAGE = Path(__file__).parent / "src/flotilla_client"
 HEADER = '"""The blocking API. generate.py writes this file from aio.py, so do not edit it."""\n'
+FOOTER = """
+
+if not TYPE_CHECKING:
+    # The methods of the native base classes take their place, and call them for all but the common case.
+    _Sender._send, _Records._next = _Sender.send, _Records.__next__
+    del _Sender.send, _Records.__next__
+"""
 # The calls that return a coroutine in both APIs. The other awaited calls are the API's own.
 SHARED = re.compile(r"(self\._core|ASYNC)\.")
 REPLACEMENTS = [
@@ -27,6 +34,9 @@ REPLACEMENTS = [
     (r"\basync |(?<=__)a(?=enter|exit|iter|next)|Async(?=Iterat)", ""),
     (r"ASYNC", "BLOCKING"),
     (r"Tasks can share", "Threads can share"),
+    (r"class _Sender\(", r"\g<0>_native.Sender, "),
+    (r"class _Records\(", r"\g<0>_native.Source, "),
+    (r"\Z", FOOTER),
 ]
 
 

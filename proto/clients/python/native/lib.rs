@@ -5,6 +5,7 @@
 mod call;
 mod convert;
 mod events;
+mod shortcuts;
 
 use bytes::Bytes;
 use call::Call;
@@ -190,6 +191,8 @@ fn forked() {
 
 #[pymodule]
 mod _native {
+    #[pymodule_export]
+    use super::shortcuts::{Sender, Source};
     #[pymodule_export]
     use super::{Call, Delivery, Events, Handle, Lease, forked, partition_for, topic_name};
 }

@@ -453,7 +453,7 @@ class Queue:
         ))
 
 
-class _Sender(Generic[_W]):
+class _Sender(_native.Sender, Generic[_W]):
     _core: _W
 
     def send(
@@ -543,7 +543,7 @@ class Delivery:
             ) from None
 
 
-class _Records(_Closeable[_P]):
+class _Records(_native.Source, _Closeable[_P]):
     def poll(self, timeout: Duration | None = None, *, max_records: int = 500) -> list[Record]:
         """Returns records as soon as there are any, or an empty list after `timeout`. Transient errors are retried."""
         return complete(self._core.poll(_check.timeout(timeout), max_records))
@@ -704,3 +704,9 @@ class Transaction(_Sender[TransactionCore], _Settler[TransactionCore]):
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         complete(self._core.exit(error))
+
+
+if not TYPE_CHECKING:
+    # The methods of the native base classes take their place, and call them for all but the common case.
+    _Sender._send, _Records._next = _Sender.send, _Records.__next__
+    del _Sender.send, _Records.__next__

@@ -67,6 +67,11 @@ class HandlerSends:
 HANDLER_SENDS: ContextVar[HandlerSends | None] = ContextVar("flotilla_handler_sends", default=None)
 
 
+def has_context() -> bool:
+    """Whether a new record needs trace headers, or belongs to a queue handler."""
+    return HANDLER_SENDS.get() is not None or _tracing.has_context()
+
+
 class ProducerCore(Resource):
     """Its client waits for its records, so it is not among the resources, and can be garbage collected."""
 
