@@ -7,7 +7,7 @@ use crate::exclusive::Exclusive;
 use crate::failure::{Failure, Result};
 use crate::runtime::{Object, Task, spawn};
 use crate::session::Session;
-use crate::source::{self, Position, Source};
+use crate::source::{self, LastPoll, Position, Source};
 use crate::value::Value;
 use flotilla_client::groups::{CommitOffset, OffsetReset, TopicPartition};
 use flotilla_client::{
@@ -36,6 +36,7 @@ pub(crate) struct Consumer {
     /// `None` unless it is open. A poll of a closed consumer has no result.
     consumer: Exclusive<Option<GroupConsumer>, Option<client::Result<Vec<ConsumedRecord>>>>,
     turn: tokio::sync::Mutex<()>,
+    last_poll: LastPoll,
     /// The polls that have returned records, up to 2. A commit counts as 2.
     polls: AtomicU8,
     /// The seeks since the last transaction, to which an abort returns.
@@ -79,6 +80,7 @@ impl Consumer {
             joined: OnceCell::new(),
             consumer: Exclusive::new(None),
             turn: tokio::sync::Mutex::new(()),
+            last_poll: LastPoll::default(),
             polls: AtomicU8::new(0),
             seeks: Mutex::default(),
         })
@@ -133,10 +135,18 @@ impl Consumer {
                 Err(error) => return Err(source::explain(error, args)),
                 Ok(records) => {
                     self.polls.store(2.min(self.polls.load(Ordering::Relaxed) + 1), Ordering::Relaxed);
-                    return Ok(Value::list(records));
+                    return self.last_poll.set(args, records);
                 }
             }
         }
+    }
+
+    fn unread(&self, args: &Args) -> Result<()> {
+        let Some((member, _)) = self.started.get() else { return Ok(()) };
+        for (topic, partition, offset) in self.last_poll.take(args)? {
+            let _ = member.seek(topic.as_str(), partition, client::Position::Offset(offset));
+        }
+        Ok(())
     }
 
     /// `offsets` has pairs of a partition and an offset. A callback of `close` passes `processed_only`.
@@ -324,6 +334,7 @@ impl Object for Consumer {
             Ok(match method.as_str() {
                 "open" => self.open().await.map(drop)?.into(),
                 "poll" => self.poll(&args).await?,
+                "unread" => self.unread(&args)?.into(),
                 "rebalanced" => {
                     self.rebalances.complete(args.flag("failed")?, |revoked| self.discard(revoked)).into()
                 }

@@ -5,7 +5,7 @@ use crate::exclusive::Exclusive;
 use crate::failure::{Failure, Result};
 use crate::runtime::{Object, Task};
 use crate::session::Session;
-use crate::source::{self, Position, Source};
+use crate::source::{self, LastPoll, Position, Source};
 use crate::value::Value;
 use flotilla_client::{self as client, ConsumedRecord, Consumer, ConsumerOptions, Filter, OffsetQuery};
 use flotilla_types::{Offset, PartitionId};
@@ -27,6 +27,7 @@ pub(crate) struct Reader {
     /// `None` unless it is open. A poll of a closed reader has no result.
     state: Exclusive<Option<State>, Option<client::Result<Vec<ConsumedRecord>>>>,
     turn: tokio::sync::Mutex<()>,
+    last_poll: LastPoll,
 }
 
 struct State {
@@ -67,6 +68,7 @@ impl Reader {
             opened: OnceCell::new(),
             state: Exclusive::new(None),
             turn: tokio::sync::Mutex::new(()),
+            last_poll: LastPoll::default(),
         })
     }
 
@@ -186,9 +188,15 @@ impl Object for Reader {
                     let polled = self
                         .state
                         .lend(|mut state| Box::pin(async move { Some(state.as_mut()?.poll(most).await) }));
-                    Value::list(
-                        polled.await.ok_or_else(closed)?.map_err(|error| source::explain(error, &args))?,
-                    )
+                    let records =
+                        polled.await.ok_or_else(closed)?.map_err(|error| source::explain(error, &args))?;
+                    self.last_poll.set(&args, records)?
+                }
+                "unread" => {
+                    for (_, partition, offset) in self.last_poll.take(&args)? {
+                        self.state.with(|state| state.as_mut().map(|state| state.seek(partition, offset)));
+                    }
+                    Value::Null
                 }
                 "seek" => {
                     let (partition, to) = (

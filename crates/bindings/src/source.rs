@@ -4,7 +4,8 @@ use crate::args::{Arg, Args};
 use crate::failure::{Failure, Result};
 use crate::value::Value;
 use flotilla_client::{Client, ConsumedRecord, ConsumerOptions, Error, Isolation, OffsetQuery, OutOfRange};
-use flotilla_types::{Offset, PartitionId, Reason};
+use flotilla_types::{Offset, PartitionId, Reason, TopicName};
+use parking_lot::Mutex;
 
 /// A reader or a group consumer, for iteration without a call per record.
 pub trait Source: Send + Sync {
@@ -14,6 +15,34 @@ pub trait Source: Send + Sync {
 
     /// Shows the records that `try_next` may return next. Any other call can replace them.
     fn buffered(&self, read: &mut dyn FnMut(&[ConsumedRecord]));
+}
+
+/// Where the records of the latest poll start. `unread` returns there if a signal has kept them from the application.
+/// Both calls have the same `id`.
+#[derive(Default)]
+pub(crate) struct LastPoll(Mutex<(u64, Vec<Start>)>);
+
+type Start = (TopicName, PartitionId, Offset);
+
+impl LastPoll {
+    pub(crate) fn set(&self, args: &Args, records: Vec<ConsumedRecord>) -> Result<Value> {
+        if let Some(id) = Self::id(args)? {
+            let runs = records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic);
+            let starts = runs.rev().map(|run| (run[0].topic.clone(), run[0].partition, run[0].offset));
+            *self.0.lock() = (id, starts.collect());
+        }
+        Ok(Value::list(records))
+    }
+
+    /// The last entry of a partition has its lowest offset.
+    pub(crate) fn take(&self, args: &Args) -> Result<Vec<Start>> {
+        let (id, starts) = &mut *self.0.lock();
+        Ok(if Self::id(args)? == Some(*id) { std::mem::take(starts) } else { Vec::new() })
+    }
+
+    fn id(args: &Args) -> Result<Option<u64>> {
+        args.optional("id", |arg| arg.integer(0..=u64::MAX >> 1))
+    }
 }
 
 pub(crate) fn options(args: &Args) -> Result<ConsumerOptions> {

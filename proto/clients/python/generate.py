@@ -36,6 +36,7 @@ REPLACEMENTS = [
     (r"Tasks can share", "Threads can share"),
     (r"class _Sender\(", r"\g<0>_native.Sender, "),
     (r"class _Records\(", r"\g<0>_native.Source, "),
+    (r"self\._core\.handle\.try_next\(\) or ", ""),
     (r"\Z", FOOTER),
 ]
 

@@ -36,40 +36,57 @@ impl Context {
     }
 
     pub(crate) fn record(&self, py: Python, record: &ConsumedRecord) -> PyResult<Py<PyAny>> {
-        static RECORD: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-        Ok(self.instance(RECORD.import(py, TYPES, "Record")?, record)?.unbind())
+        static RECORD: Allocator = Allocator::new(TYPES, "Record");
+        Ok(self.fill(RECORD.allocate(py)?, record)?.unbind())
     }
 
     fn job(&self, py: Python, job: Arc<bindings::Job>) -> PyResult<Py<PyAny>> {
-        static JOB: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-        let object = self.instance(JOB.import(py, TYPES, "Job")?, &job.record)?;
+        static JOB: Allocator = Allocator::new(TYPES, "Job");
+        let object = self.fill(JOB.allocate(py)?, &job.record)?;
         object.setattr(intern!(py, "attempt"), job.lease.attempt())?;
         object.setattr(intern!(py, "_lease"), Lease(self.handle.with(job)))?;
         Ok(object.unbind())
     }
 
-    fn instance<'py>(
-        &self,
-        class: &Bound<'py, PyAny>,
-        record: &ConsumedRecord,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        let py = class.py();
+    fn fill<'py>(&self, object: Bound<'py, PyAny>, record: &ConsumedRecord) -> PyResult<Bound<'py, PyAny>> {
+        let py = object.py();
         let new_topic = || PyString::new(py, record.topic.as_str());
         let (known, name) = self.topic.get_or_init(|| (record.topic.clone(), new_topic().unbind()));
+        let topic = if *known == record.topic { name.bind(py).clone() } else { new_topic() };
         let headers = record.headers.iter().map(|header| (header.key.as_str(), &header.value[..]));
-        let object = class.call1((
-            if *known == record.topic { name.bind(py).clone() } else { new_topic() },
-            record.partition.get(),
-            record.offset.get(),
-            record.value.as_deref(),
-            record.key.as_deref(),
-            PyTuple::new(py, headers)?,
-            record.timestamp,
-            record.message_id.as_deref(),
-            record.schema_id(),
-        ))?;
-        self.group.get().map_or(Ok(()), |group| object.setattr(intern!(py, "_group"), group))?;
+        object.setattr(intern!(py, "topic"), topic)?;
+        object.setattr(intern!(py, "partition"), record.partition.get())?;
+        object.setattr(intern!(py, "offset"), record.offset.get())?;
+        object.setattr(intern!(py, "value"), record.value.as_deref())?;
+        object.setattr(intern!(py, "key"), record.key.as_deref())?;
+        object.setattr(intern!(py, "headers"), PyTuple::new(py, headers)?)?;
+        object.setattr(intern!(py, "timestamp_ms"), record.timestamp)?;
+        object.setattr(intern!(py, "message_id"), record.message_id.as_deref())?;
+        object.setattr(intern!(py, "schema_id"), record.schema_id())?;
+        object.setattr(intern!(py, "_group"), self.group.get())?;
         Ok(object)
+    }
+}
+
+/// Creates instances of a Python class without `__init__`, which is slow, and in which a signal handler could raise.
+pub(crate) struct Allocator {
+    module: &'static str,
+    class: &'static str,
+    /// `__new__` and its arguments.
+    new: PyOnceLock<(Py<PyAny>, Py<PyTuple>)>,
+}
+
+impl Allocator {
+    pub(crate) const fn new(module: &'static str, class: &'static str) -> Self {
+        Self { module, class, new: PyOnceLock::new() }
+    }
+
+    pub(crate) fn allocate<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let (new, class) = self.new.get_or_try_init(py, || {
+            let class = py.import(self.module)?.getattr(self.class)?;
+            PyResult::Ok((class.getattr("__new__")?.unbind(), PyTuple::new(py, [class])?.unbind()))
+        })?;
+        new.bind(py).call1(class)
     }
 }
 

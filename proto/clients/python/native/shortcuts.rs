@@ -1,7 +1,7 @@
 //! Base classes of the blocking API whose methods handle the common case without a Python frame, which would take a
 //! third of the time per record. For any other case, they call the Python method of the same name with an underscore.
 
-use crate::convert::Context;
+use crate::convert::{Allocator, Context};
 use crate::{Delivery, Handle, data};
 use flotilla_client::Record;
 use pyo3::intern;
@@ -77,15 +77,11 @@ fn has_context(py: Python) -> PyResult<bool> {
         && CHECK.import(py, "flotilla_client._producer", "has_context")?.call0()?.is_truthy()?)
 }
 
-/// Creates the API's `Delivery` without a call of its `__init__`.
+/// Creates the API's `Delivery`.
 fn wrap<'py>(topic: &Bound<'py, PyAny>, sent: Delivery) -> PyResult<Bound<'py, PyAny>> {
-    static CONSTRUCTOR: PyOnceLock<(Py<PyAny>, Py<PyTuple>)> = PyOnceLock::new();
+    static DELIVERY: Allocator = Allocator::new("flotilla_client._blocking", "Delivery");
     let py = topic.py();
-    let (new, class) = CONSTRUCTOR.get_or_try_init(py, || {
-        let class = py.import("flotilla_client._blocking")?.getattr("Delivery")?;
-        PyResult::Ok((class.getattr("__new__")?.unbind(), PyTuple::new(py, [class])?.unbind()))
-    })?;
-    let delivery = new.bind(py).call1(class)?;
+    let delivery = DELIVERY.allocate(py)?;
     delivery.setattr(intern!(py, "_topic"), topic)?;
     delivery.setattr(intern!(py, "_sent"), sent)?;
     Ok(delivery)

@@ -1,5 +1,6 @@
 """What counts as processed, and the callbacks of a rebalance."""
 
+import sys
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -145,3 +146,18 @@ def test_on_assign_can_seek_and_is_repeated_after_a_failure(topic: Scratch, api:
         assert await take(consumer) == 3
 
     api.run(body)
+
+
+@pytest.mark.parametrize("kind", ["consumer", "reader"])
+@pytest.mark.parametrize("read", [lambda source: source.poll(max_records=2)[0], next], ids=["poll", "next"])
+def test_an_interrupted_read_skips_no_record(client: fc.Client, topic: Scratch, kind: str, read: Any) -> None:
+    def interrupt(frame: Any, event: str, _function: object) -> None:
+        # A signal handler can run after any call, such as one that follows the arrival of the records.
+        if event == "c_return" and isinstance(frame.f_locals.get("polled"), list):
+            raise KeyboardInterrupt
+
+    with client.consumer(topic.name, group=topic.group) if kind == "consumer" else client.reader(topic.name) as source:
+        sys.setprofile(interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            read(source)
+        assert read(source).offset == 0

@@ -6,7 +6,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Delivery } from "./delivery.js";
-import { amend, FlotillaError, unavailable } from "./errors.js";
+import { Release } from "./job.js";
 
 const IS_STORAGE_FREE = parseInt(process.versions.node) >= 24;
 const PRUNE_MIN = 64;
@@ -90,11 +90,8 @@ export class HandlerSends {
     }
     const [first] = own.filter(isOutstanding).map((delivery) => delivery.reveal());
     if (first) throw first;
-    // The code that has sent a stray may be another, so a flush must still report its failure.
-    const stray = this.#strays.find(isOutstanding);
-    if (!stray) return;
-    const cause = stray.failure instanceof FlotillaError ? stray.failure : stray.outbox.session.handle.unseenFailure();
-    throw cause ? amend(cause) : unavailable(`a record for topic ${stray.topic} was not stored`);
+    // Other code may have sent the stray, so no attempt fails. The next call of the handler has the storage.
+    if (this.#strays.some(isOutstanding)) throw new Release();
   }
 }
 

@@ -22,14 +22,14 @@ describe("a worker", { skip }, () => {
     const context = await setUp(t);
     const { client, topic } = context;
     await client.configureQueueGroup(topic, { backoffMs: 3_600_000, backoffMaxMs: 3_600_000 });
-    const run = async (handlers: WorkerOptions["handler"][], options: Partial<WorkerOptions> = {}) => {
+    const run = async (handlers: WorkerOptions["handler"][], options: Partial<WorkerOptions> = {}, reruns = 0) => {
       const { offset } = await client.producer().sendBatch(
         topic,
         handlers.map(() => "v"),
         { partition: 0 },
       );
       const stopping = new AbortController();
-      let left = handlers.length;
+      let left = handlers.length + reruns;
       await client.work(topic, {
         handler: (job) => handlers[Number(job.offset - offset)]?.call(undefined, job),
         onSettled: () => --left === 0 && stopping.abort(),
@@ -122,8 +122,14 @@ describe("a worker", { skip }, () => {
     const handlers = [() => void producer.send("results", ""), () => void refused(), () => refused().catch(succeed)];
     assert.equal(await states(handlers, { concurrency: 3 }), "finished,retrying,finished");
     await producer.flush();
-    // Nothing identifies the sender of the first late record, so it is also reported to the producer.
-    assert.equal(await states([late, succeed]), "retrying,finished");
+    // Nothing identifies the sender of the first late record, so its job runs again, and the producer reports it.
+    assert.equal(await states([late, succeed], {}, 1), "retrying,finished");
+    await assert.rejects(producer.flush(), { reason: "BATCH_TOO_LARGE" });
+    // A record from outside the handlers fails no job.
+    const outside = new EventTarget();
+    const strayed = once(outside, "started").then(late);
+    const innocent = () => (outside.dispatchEvent(new Event("started")), strayed);
+    assert.equal(await states([innocent], {}, 1), "finished");
     await assert.rejects(producer.flush(), { reason: "BATCH_TOO_LARGE" });
     // Later ones count only for their own handlers.
     const failed = new EventTarget();

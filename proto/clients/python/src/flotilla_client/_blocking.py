@@ -552,7 +552,7 @@ class _Records(_native.Source, _Closeable[_P]):
         return self
 
     def __next__(self) -> Record:
-        if record := self._core.handle.try_next() or complete(self._core.next()):
+        if record := complete(self._core.next()):
             return record
         raise StopIteration
 

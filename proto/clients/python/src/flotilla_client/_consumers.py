@@ -1,16 +1,19 @@
 """The reader, the group consumer and the receiver."""
 
+import itertools
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from contextvars import ContextVar
 
 from . import _check, _runtime
-from ._errors import ClosedError
+from ._errors import ClosedError, FlotillaError
 from ._modes import deadline_in
 from ._options import ConsumerOptions, ReaderOptions, ReceiverOptions
 from ._session import Resource, Session, flush_timeout
 from ._types import Job, Rebalance, Record, TopicPartition
 
 _CALLBACKS = ("on_assign", "on_revoke", "on_lost")
+_POLL_IDS = itertools.count()
 # The consumer that has invoked the current callback.
 _INVOKER: ContextVar[object] = ContextVar("flotilla_callback", default=None)
 # Nothing is prefetched, so a shorter wait would end before the leader can respond.
@@ -25,7 +28,7 @@ class Poller(Resource):
     _is_open = False
 
     async def poll(self, timeout: float | None, max_records: int) -> list[Record]:
-        """Never waits after it has taken records, so a cancellation loses none."""
+        """Never waits after it has taken records, so a cancellation loses none. After a signal, it puts them back."""
         mode, deadline = self.session.mode, deadline_in(timeout)
         await mode.checkpoint()
         if not self._is_open:
@@ -33,22 +36,28 @@ class Poller(Resource):
             self._is_open = True
         while True:
             self.check()
+            arguments = {"max_records": max_records, "id": next(_POLL_IDS)}
             try:
-                polled = await mode.wait(self.handle.call("poll", {"max_records": max_records}), deadline)
-            except TimeoutError:
-                return []
-            if isinstance(polled, list):
-                return polled
+                polled = await mode.wait(self.handle.call("poll", arguments), deadline)
+                if isinstance(polled, list):
+                    return polled
+            except BaseException as error:
+                with suppress(FlotillaError):
+                    self.handle.call("unread", {"id": arguments["id"]})
+                if isinstance(error, TimeoutError):
+                    return []
+                raise
             await self._rebalance(polled)
 
     async def next(self) -> Record | None:
         """Returns None once the object is closed or at its end."""
         try:
-            return next(iter(await self.poll(None, 1)), None)
+            records = await self.poll(None, 1)
         except ClosedError as error:
             if self.closed or error.message.startswith(f"the {self.kind} is closed"):
                 return None
             raise
+        return records[0] if records else None
 
     async def _rebalance(self, rebalance: Rebalance) -> None:
         """Invokes a callback of a group consumer."""

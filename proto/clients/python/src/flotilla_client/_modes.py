@@ -11,7 +11,7 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _check, _clock, _runtime
 from ._native import Call
@@ -151,5 +151,7 @@ def complete(coroutine: Coroutine[Any, Any, T]) -> T:
     try:
         coroutine.send(None)
     except StopIteration as stop:
-        return cast("T", stop.value)
+        # A call, even of `cast`, would let a signal handler raise and discard the result.
+        result: T = stop.value
+        return result
     raise AssertionError("a blocking call was suspended")
