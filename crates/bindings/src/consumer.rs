@@ -119,9 +119,16 @@ impl Consumer {
         let _turn = self.turn.try_lock().map_err(|_| Failure::new(Failure::IN_USE, in_use))?;
         self.open().await?;
         loop {
-            let poll = self.consumer.lend(|mut consumer| {
-                Box::pin(async move { Some(consumer.as_mut()?.poll_up_to(most, Duration::MAX).await) })
-            });
+            let poll =
+                self.consumer.lend(|mut consumer| {
+                    Box::pin(async move {
+                        let consumer = consumer.as_mut()?;
+                        let first = consumer.poll_up_to(most, Duration::MAX).await;
+                        Some(first.map(|first| {
+                            source::fill(first, most, |left| consumer.poll_prefetched(left).ok())
+                        }))
+                    })
+                });
             let polled = tokio::select! {
                 biased;
                 rebalance = self.rebalances.next() => return Ok(rebalance),

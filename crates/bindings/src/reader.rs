@@ -9,10 +9,12 @@ use crate::source::{self, LastPoll, Position, Source};
 use crate::value::Value;
 use flotilla_client::{self as client, ConsumedRecord, Consumer, ConsumerOptions, Filter, OffsetQuery};
 use flotilla_types::{Offset, PartitionId};
+use futures::FutureExt;
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::OnceCell;
+use tokio::task::unconstrained;
 
 pub(crate) struct Reader {
     session: Arc<Session>,
@@ -125,6 +127,11 @@ impl State {
 
     /// Returns no records only at the end.
     async fn poll(&mut self, most: usize) -> client::Result<Vec<ConsumedRecord>> {
+        let first = self.poll_partition(most).await?;
+        Ok(source::fill(first, most, |left| unconstrained(self.poll_partition(left)).now_or_never()?.ok()))
+    }
+
+    async fn poll_partition(&mut self, most: usize) -> client::Result<Vec<ConsumedRecord>> {
         while !self.is_at_end() {
             let mut records = self.consumer.step(most).await?;
             let advanced =

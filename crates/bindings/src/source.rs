@@ -62,6 +62,21 @@ pub(crate) fn max_records(args: &Args) -> Result<usize> {
     Ok(args.optional("max_records", |arg| arg.integer(1..=usize::MAX >> 1))?.unwrap_or(500))
 }
 
+/// Adds prefetched records up to `most`. Otherwise, each poll would return a single fetch, which can have one record, and
+/// an application that spends time per batch would never catch up. An error is dropped, because the next poll repeats it.
+pub(crate) fn fill(
+    mut records: Vec<ConsumedRecord>,
+    most: usize,
+    mut prefetched: impl FnMut(usize) -> Option<Vec<ConsumedRecord>>,
+) -> Vec<ConsumedRecord> {
+    while records.len() < most
+        && let Some(more) = prefetched(most - records.len()).filter(|more| !more.is_empty())
+    {
+        records.extend(more);
+    }
+    records
+}
+
 /// Adds the remedy to the error of a poll.
 pub(crate) fn explain(error: Error, args: &Args) -> Failure {
     if error.reason() != Some(Reason::OffsetOutOfRange) {

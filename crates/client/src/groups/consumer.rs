@@ -15,7 +15,7 @@ use crate::record::ConsumedRecord;
 use crate::task::Owned;
 use flotilla_filter::Filter;
 use flotilla_types::{PartitionId, Reason, TopicName};
-use futures::Stream;
+use futures::{FutureExt, Stream};
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -156,6 +156,13 @@ impl GroupConsumer {
         let shared = Arc::clone(&self.handle.shared);
         let _polling = Polling::begin(&shared);
         tokio::time::timeout(timeout, self.arrived(&shared, most)).await.unwrap_or_else(|_| Ok(Vec::new()))
+    }
+
+    /// Continues a poll with records that have already arrived, from any one partition. It marks nothing as processed.
+    pub fn poll_prefetched(&mut self, most: usize) -> Result<Vec<ConsumedRecord>> {
+        let shared = Arc::clone(&self.handle.shared);
+        let _polling = Polling::go_on(&shared);
+        tokio::task::unconstrained(self.arrived(&shared, most)).now_or_never().unwrap_or(Ok(Vec::new()))
     }
 
     /// More records, for an application that is not done with those before: it commits them all together.

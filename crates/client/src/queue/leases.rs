@@ -221,7 +221,7 @@ impl Leases {
         matches!(self.demand, Some(Demand::Paused(_)))
     }
 
-    /// Requests this many records besides those in work.
+    /// Requests this many records besides those being processed.
     pub(crate) fn want(&mut self, records: usize) {
         self.demand = Some(Demand::Wanted(records));
         self.credit.catch_up();
@@ -239,7 +239,7 @@ impl Leases {
             && self.waiting.iter().take(most).all(|(_, arrival)| arrival.start == Start::Allowed)
     }
 
-    /// The leases of the records in work.
+    /// The leases of the records that are being processed.
     pub(crate) fn running(&self) -> Vec<Arc<Lease>> {
         let lease = |held: &Held| {
             if let Stage::InWork { lease, .. } = &held.stage { Some(Arc::clone(lease)) } else { None }
@@ -247,7 +247,7 @@ impl Leases {
         self.held.values().filter_map(lease).collect()
     }
 
-    /// Queues an extension for the application. Returns false unless the record is in work.
+    /// Queues an extension for the application. Returns false unless the record is being processed.
     pub(crate) fn extend(
         &mut self,
         lease: &Lease,

@@ -32,7 +32,7 @@ impl Traces {
 
     /// For an application whose own tracer creates all spans and headers. A produce request carries the context of its
     /// first sampled record, and another call that of [`within`](super::within). The sink receives spans to record
-    /// anew: their `context` is that of their parent.
+    /// again: their `context` is that of their parent.
     pub fn relayed(sink: Arc<dyn SpanSink>) -> Self {
         Self { relays: true, ..Self::to(sink) }
     }

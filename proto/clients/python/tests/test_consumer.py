@@ -1,6 +1,7 @@
 """What counts as processed, and the callbacks of a rebalance."""
 
 import sys
+import time
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -161,3 +162,20 @@ def test_an_interrupted_read_skips_no_record(client: fc.Client, topic: Scratch, 
         with pytest.raises(KeyboardInterrupt):
             read(source)
         assert read(source).offset == 0
+
+
+@pytest.mark.parametrize("kind", ["consumer", "reader"])
+def test_a_poll_combines_the_fetches_that_have_arrived(client: fc.Client, topic: Scratch, kind: str) -> None:
+    with client.consumer(topic.name, group=topic.group) if kind == "consumer" else client.reader(topic.name) as source:
+        offsets = [record.offset for record in source.poll()]
+
+        def combines() -> bool:
+            for _ in range(4):
+                topic.send("one per fetch")
+                time.sleep(0.02)
+            polled = [record.offset for record in source.poll(max_records=3)]
+            offsets.extend(polled)
+            return len(polled) == 3
+
+        wait_for(combines)
+        assert offsets == list(range(len(offsets)))
