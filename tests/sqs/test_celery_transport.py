@@ -129,10 +129,12 @@ def test_binary_compressed_and_large_arguments_are_unchanged(app: Application) -
 def test_the_cluster_holds_a_delayed_task_which_its_id_cancels(app: Application) -> None:
     tomorrow = datetime.now(UTC) + timedelta(days=1)
     ids = [*app.send("plain-aware", eta=tomorrow), *app.send("plain-naive", eta=tomorrow.replace(tzinfo=None))]
+    (early,) = app.send("plain-early", eta=tomorrow)
+    app.client.retry_job(app.queue, next(app.client.list_jobs(app.queue, key=early)))
     app.send("plain-soon", countdown=1)
     app.send("plain-past", eta=tomorrow - timedelta(days=2))
     with app.working("--pool", "solo"):
-        app.await_events("finished", "plain-soon", "plain-past")
+        app.await_events("finished", "plain-early", "plain-soon", "plain-past")
         app.await_depth(delayed=2, depth=2)
         for task_id in ids:
             (job,) = app.client.list_jobs(app.queue, key=task_id)

@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 from collections.abc import Awaitable
+from typing import Any
 
 import pytest
 from programs import wait_for
@@ -19,9 +20,12 @@ async def cancel(call: Awaitable[object]) -> None:
 
 
 def test_both_apis_have_the_same_methods_and_parameters() -> None:
+    def parameters(method: Any) -> list[inspect.Parameter]:
+        return list(inspect.signature(method).parameters.values())
+
     def surface(kind: type) -> dict[str, object]:
         return {
-            name: [(one.name, one.kind, one.default) for one in inspect.signature(method).parameters.values()]
+            name: [(one.name, one.kind, one.default) for one in parameters(method) if one.name != "self"]
             for name, method in inspect.getmembers(kind)
             if not name.startswith("_")
         }

@@ -1,6 +1,7 @@
 """Callbacks, other threads and signal handlers can stop, flush and close."""
 
 import asyncio
+import gc
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -9,6 +10,7 @@ from typing import Any
 
 import pytest
 from apis import Api, collect, done, each_api
+from programs import wait_for
 from proxy import Proxy
 from scratch import Scratch
 from signals import DELAY_SECONDS, signalled
@@ -168,3 +170,16 @@ def test_closing_a_client_closes_its_objects_once(queue: Scratch, api: Api) -> N
 
     api.run(body)
     assert queue.values() == [b"flushed"]
+
+
+def test_a_dropped_client_stores_its_records_and_disconnects(endpoint: str, topic: Scratch) -> None:
+    client = fc.connect(endpoint)
+    session, producer = client._core, client.producer()
+    del client
+    gc.collect()
+    producer.send(topic.name, "kept open by the producer").result()
+    delivery = producer.send(topic.name, "buffered")
+    del producer
+    gc.collect()
+    wait_for(lambda: session.is_disconnected)
+    assert delivery.result().topic == topic.name

@@ -22,7 +22,7 @@ from ._options import (
     WorkerOptions,
 )
 from ._producer import HANDLER_SENDS, ProducerCore, TransactionalCore, TransactionCore, batch_fields, encode_job
-from ._session import Resource, Session
+from ._session import Resource, Session, Usage
 from ._types import (
     Cancellation,
     Changed,
@@ -88,14 +88,19 @@ class _Closeable(Generic[_R]):
 class Client(_Closeable[Session]):
     """A connection to a cluster, from `connect`. Threads can share it.
 
-    Closing it stops its workers, and closes everything else that it has created. This also happens at interpreter exit.
-    If a send has failed and no call has raised its error, the process exits with code 1.
+    Closing it stops its workers, and closes everything else that it has created. This also happens at interpreter exit,
+    and when it is garbage collected with its producers. If a send has failed and no call has raised its error, the process
+    exits with code 1.
 
     In the calls for queue groups, `group` defaults to the name of the topic.
 
     A change that would delete more than it names raises `InvalidArgumentError`, unless `confirm` is True or lists all its
     effects. With `dry_run`, it changes nothing, and the result has those `effects`.
     """
+
+    def __init__(self, core: Session) -> None:
+        self._usage = Usage(core)
+        super().__init__(core)
 
     def queue(self, name: str) -> "Queue":
         """Returns the queue with this name, without a request. See `Queue`."""

@@ -1,10 +1,12 @@
 """A client, and the lifetime of everything that it creates."""
 
+import _thread
 import functools
 import math
 import os
 import sys
 import threading
+import weakref
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
@@ -32,6 +34,14 @@ def is_failure(cause: BaseException | None) -> bool:
     return cause.code not in (None, 0) if isinstance(cause, SystemExit) else isinstance(cause, Exception | None)
 
 
+class Usage:
+    """Held by a client and by everything that it creates. When the application has dropped them all, the client closes."""
+
+    def __init__(self, session: "Session") -> None:
+        session.usage = weakref.ref(self)
+        weakref.finalize(self, _close_dropped, session).atexit = False
+
+
 class Resource:
     """A native object that is opened once, and closed by the application, by its client or at exit."""
 
@@ -39,7 +49,7 @@ class Resource:
     closed = False
 
     def __init__(self, session: "Session", arguments: Mapping[str, object]) -> None:
-        self.session = session
+        self.session, self._usage = session, session.usage()
         self.check()
         self.handle: _native.Handle = session.handle.call(self.kind.replace(" ", "_"), arguments)
 
@@ -92,6 +102,7 @@ class Resource:
 
 class Session(Resource):
     kind = "client"
+    usage: weakref.ref[Usage]
 
     def __init__(self, mode: Mode, endpoints: str | Iterable[str] | None, options: ClientOptions) -> None:
         _clock.check_running()
@@ -163,8 +174,19 @@ def _connected_sessions() -> set[Session]:
 
 def _close_at_exit() -> None:
     for session in list(_connected_sessions()):
-        session.mode = BLOCKING  # The application's event loop has ended.
-        complete(session.close(getattr(sys, "last_value", None) or SystemExit()))
+        _close_unattended(session, getattr(sys, "last_value", None) or SystemExit())
+
+
+def _close_dropped(session: Session) -> None:
+    if not session.closed and not session.handle.is_inherited():
+        # The garbage collector can interrupt code that holds a lock of `threading`. At exit, no thread starts.
+        with suppress(RuntimeError):
+            _thread.start_new_thread(_close_unattended, (session, SystemExit()))
+
+
+def _close_unattended(session: Session, cause: BaseException) -> None:
+    session.mode = BLOCKING  # The application's event loop may have ended.
+    complete(session.close(cause))
 
 
 def _flush_before_termination() -> None:

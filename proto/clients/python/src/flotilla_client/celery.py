@@ -41,6 +41,7 @@ from . import (
     UnsupportedError,
     connect,
 )
+from ._session import CLOSE_TIMEOUT
 
 __all__ = ["Transport"]
 
@@ -134,7 +135,11 @@ class _Subscription:
         with self._has_outcomes:
             self._is_closed = True
             self._has_outcomes.notify()
-        self._settler.join()
+        self._settler.join(CLOSE_TIMEOUT)
+        if self._settler.is_alive():
+            _log.warning(
+                "tasks of queue %s may run again: their outcomes were not stored within %d s", self.queue, CLOSE_TIMEOUT
+            )
         self._receiver.close()
 
     def _start(self, loop: Callable[[], None]) -> threading.Thread:
@@ -287,6 +292,9 @@ class Channel(virtual.Channel):
         try:
             envelope = json.loads(job.header(_ENVELOPE) or b"")
             envelope["properties"].update(delivery_tag=tag, delivery_info=route)
+            # The cluster has decided that it is due, possibly because an operator has run it early.
+            if _delay(envelope["headers"].get("eta")):
+                envelope["headers"]["eta"] = datetime.now(UTC).isoformat()
             message = self.Message(envelope | {"body": job.value or b""}, channel=self)
         except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
             _log.warning("dead-lettering %s, which is not a Celery message", job.address)
