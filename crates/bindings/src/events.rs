@@ -81,9 +81,7 @@ impl SpanSink for Events {
     }
 
     fn record(&self, span: Span) {
-        if span.kind != SpanKind::Producer {
-            return;
-        }
+        let (SpanKind::Producer, Some(parent)) = (span.kind, span.parent) else { return };
         let attributes = span.attributes.into_iter().map(|(name, value)| match value {
             trace::Value::Text(text) => (name, Value::Text(text.into_owned())),
             trace::Value::Number(number) => (name, number.into()),
@@ -91,7 +89,8 @@ impl SpanSink for Events {
         });
         self.send(Event::Span(structure!(Span {
             name: &*span.name,
-            traceparent: span.context.to_string(),
+            id: span.context.span.to_string(),
+            traceparent: trace::TraceContext { span: parent, ..span.context }.to_string(),
             tracestate: span.state.as_ref().map(trace::TraceState::as_str),
             links: Value::list(span.links.iter().map(|link| link.context.to_string())),
             attributes: Value::map(attributes),

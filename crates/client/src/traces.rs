@@ -99,6 +99,12 @@ impl Tracing {
         self.tracer.begin(parent, self.ratio).map(|Begun { place, .. }| place)
     }
 
+    /// Like [`Self::begin`], but even a relayed span has its own ID, because the sink receives it.
+    fn begin_send(&self, parent: Option<TraceContext>) -> Option<SpanIds> {
+        let place = self.begin(parent)?;
+        if self.relays { Some(self.tracer.begin(Some(place.context), 0.0)?.place) } else { Some(place) }
+    }
+
     /// The context of [`within`], for a call that has no span of its own.
     pub(crate) fn relayed(&self) -> Option<Arc<Stamp>> {
         self.relays.then(|| self.begin(None))?.map(|place| Stamp::new(place.context))

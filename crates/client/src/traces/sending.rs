@@ -117,8 +117,8 @@ impl Tracing {
         if batch.is_none() {
             let chance = begins && matches!(given, Given::Nothing | Given::Malformed);
             let place = match (batch_parent, own) {
-                (BatchParent::Transaction(parent), _) | (_, Some(parent)) => self.begin(Some(parent)),
-                (BatchParent::Nothing, None) if chance => self.begin(None),
+                (BatchParent::Transaction(parent), _) | (_, Some(parent)) => self.begin_send(Some(parent)),
+                (BatchParent::Nothing, None) if chance => self.begin_send(None),
                 (BatchParent::Nothing | BatchParent::Unsampled, None) => None,
             };
             let state = match &given {

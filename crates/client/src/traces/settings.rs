@@ -30,9 +30,8 @@ impl Traces {
         Self { sink: Some(sink), ..Self::default() }
     }
 
-    /// For an application whose own tracer creates all spans and headers. A produce request carries the context of its
-    /// first sampled record, and another call that of [`within`](super::within). The sink receives spans to record
-    /// again: their `context` is that of their parent.
+    /// For an application whose own tracer creates all spans and headers. The sink receives the `send` spans, which that
+    /// tracer must record with the same IDs. Other calls carry the context of [`within`](super::within).
     pub fn relayed(sink: Arc<dyn SpanSink>) -> Self {
         Self { relays: true, ..Self::to(sink) }
     }

@@ -18,6 +18,7 @@ type Group = [name: string, value: string][];
 /** A finished span of the Rust client. Its `traceparent` is that of its parent. */
 interface SendSpan {
   name: string;
+  id: string;
   traceparent: string;
   tracestate: string | null;
   links: string[];
@@ -80,6 +81,8 @@ export function recordSendSpan({ name, traceparent, tracestate, links, attribute
   };
   const parent = withParent(api, api.ROOT_CONTEXT, traceparent, tracestate);
   const span = api.trace.getTracer(TRACER).startSpan(name, options, parent);
+  // The node's spans already name their parent, and the API has no way to choose an ID.
+  if (span.isRecording()) Reflect.set(span.spanContext(), "spanId", rest.id);
   if (rest.error !== null) span.setStatus({ code: api.SpanStatusCode.ERROR, message: rest.error });
   span.end(time(rest.endNs));
 }

@@ -9,6 +9,7 @@ import { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } 
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import type { ConsumedRecord } from "../src/index.js";
 import { createJob, startServer } from "../src/testing.js";
+import { recordSendSpan } from "../src/tracing.js";
 import { program, skip } from "./node.js";
 
 const exporter = new InMemorySpanExporter();
@@ -170,4 +171,10 @@ test("a batch has a send span, which the application's tracer records", { skip }
     [span?.kind, span?.spanContext().traceId, span?.parentSpanContext?.spanId, span?.attributes["messaging.system"]],
     [api.SpanKind.PRODUCER, SPAN.traceId, SPAN.spanId, "flotilla"],
   );
+  // The node's spans refer to the ID that the Rust client has chosen.
+  const fields = { name: "chosen", traceparent: `00-${SPAN.traceId}-${SPAN.spanId}-01`, tracestate: null, error: null };
+  recordSendSpan({ ...fields, id: "00000000000000ab", links: [], attributes: {}, startNs: 1n, endNs: 2n });
+  const chosen = () => exporter.getFinishedSpans().find(({ name }) => name === "chosen");
+  while (!chosen()) await setImmediate();
+  assert.equal(chosen()?.spanContext().spanId, "00000000000000ab");
 });

@@ -1,9 +1,11 @@
 """OpenTelemetry spans and context propagation."""
 
+import copy
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cache
+from typing import Any
 
 from opentelemetry import context, trace
 from opentelemetry.propagators.textmap import TextMapPropagator
@@ -54,7 +56,12 @@ def record(span: Span) -> None:
     parent = _W3C.extract({"traceparent": span.traceparent, "tracestate": span.tracestate or ""})
     others = (trace.get_current_span(_W3C.extract({"traceparent": link})) for link in span.links)
     links = [trace.Link(other.get_span_context()) for other in others]
-    recorded = _TRACER.start_span(span.name, parent, trace.SpanKind.PRODUCER, span.attributes, links, span.start_ns)
+    # The node's spans already name their parent, and only an SDK's tracer has a way to choose an ID.
+    tracer: Any = copy.copy(trace.get_tracer("flotilla_client"))
+    if hasattr(tracer, "id_generator"):
+        tracer.id_generator = copy.copy(tracer.id_generator)
+        tracer.id_generator.generate_span_id = lambda: int(span.id, 16)
+    recorded = tracer.start_span(span.name, parent, trace.SpanKind.PRODUCER, span.attributes, links, span.start_ns)
     if span.error is not None:
         recorded.set_status(trace.StatusCode.ERROR, span.error)
     recorded.end(span.end_ns)

@@ -17,6 +17,7 @@ import os
 import re
 import socket
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -58,6 +59,8 @@ _RETRY_CALLBACKS = {"errback", "callback", "on_revive"}
 _MAX_DELIVERIES = 20
 _TRANSIENT = 1
 _BATCH_MAX = 1000
+# Leasing a job takes a commit. To hide it, as many are leased in advance as were settled in this many seconds.
+_READ_AHEAD_TIME, _READ_AHEAD_MIN, _READ_AHEAD_MAX = 0.05, 10, 100
 # Seconds until a waiting `receive` notices a cancellation or another prefetch count.
 _RECEIVE_TIMEOUT = 1
 # The range of seconds between wake-ups of the event loop while the prefetch count is reached.
@@ -102,8 +105,10 @@ class _Subscription:
         self._receiver = channel.connection.cluster().receiver(queue)
         self.queue, self._deliver, self._inbox = queue, deliver, channel.connection.inbox
         self._prefetch_count: int = channel.prefetch_count
-        # The jobs that are received and have no outcome yet.
+        # The jobs that count toward the prefetch count, and those that wait for it.
         self._held = 0
+        self._ahead: deque[Job] = deque()
+        self._settled_at: deque[float] = deque(maxlen=_READ_AHEAD_MAX)
         self._outcomes: dict[str, list[Job]] = {}
         self._is_cancelled = self._is_closed = False
         lock = threading.RLock()
@@ -114,20 +119,21 @@ class _Subscription:
     def set_prefetch_count(self, count: int) -> None:
         with self._has_capacity:
             self._prefetch_count = count
-            self._has_capacity.notify()
+            self._admit()
 
     def settle(self, job: Job, outcome: str) -> None:
         with self._has_outcomes:
             self._outcomes.setdefault(outcome, []).append(job)
             self._held -= 1
+            self._settled_at.append(time.monotonic())
             self._has_outcomes.notify()
-            self._has_capacity.notify()
+            self._admit()
 
     def cancel(self) -> None:
         """Ends the deliveries. The delivered jobs keep their leases, and can still be settled."""
         with self._has_capacity:
             self._is_cancelled = True
-            self._has_capacity.notify()
+            self._admit()
 
     def close(self) -> None:
         """Stores the outcomes so far, and releases the other jobs."""
@@ -161,21 +167,45 @@ class _Subscription:
         while capacity := self._await_capacity():
             if jobs := self._receiver.receive(_RECEIVE_TIMEOUT, max_jobs=capacity):
                 with self._has_capacity:
-                    self._held += len(jobs)
-                    if self._is_cancelled:
-                        for job in jobs:
-                            self.settle(job, "release")
-                        return
-                self._inbox.post(*(partial(self._dispatch, job) for job in jobs))
+                    self._ahead.extend(jobs)
+                    self._admit()
+
+    def _admit(self) -> None:
+        """Delivers what the prefetch count allows. Jobs wait for it only while tasks are short. The caller has the lock."""
+        limit, read_ahead = self._prefetch_count or self._held + len(self._ahead), self._read_ahead()
+        if count := 0 if self._is_cancelled else max(0, min(len(self._ahead), limit - self._held)):
+            self._held += count
+            self._inbox.post(*(partial(self._dispatch, self._ahead.popleft()) for _ in range(count)))
+        if self._ahead and (self._is_cancelled or not read_ahead):
+            self._outcomes.setdefault("release", []).extend(self._ahead)
+            self._ahead.clear()
+            self._has_outcomes.notify()
+        if self._is_cancelled or self._capacity():
+            self._has_capacity.notify()
+
+    def _read_ahead(self) -> int:
+        start = time.monotonic() - _READ_AHEAD_TIME
+        while self._settled_at and self._settled_at[0] < start:
+            self._settled_at.popleft()
+        return len(self._settled_at) if len(self._settled_at) >= _READ_AHEAD_MIN else 0
+
+    def _capacity(self) -> int:
+        read_ahead = self._read_ahead()
+        if not self._prefetch_count:
+            return _BATCH_MAX
+        # Waiting until half of the jobs ahead are used makes fewer and larger requests.
+        free = self._prefetch_count + read_ahead - self._held - len(self._ahead)
+        return min(free, _BATCH_MAX) if free > read_ahead // 2 else 0
 
     def _await_capacity(self) -> int:
         """Returns 0 after a cancellation."""
         interval = _WAKE_INTERVAL_MIN
         with self._has_capacity:
             while not self._is_cancelled:
-                if (capacity := self._prefetch_count - self._held if self._prefetch_count else _BATCH_MAX) > 0:
-                    return min(capacity, _BATCH_MAX)
+                if capacity := self._capacity():
+                    return capacity
                 if not self._has_capacity.wait(interval):
+                    self._admit()
                     # The thread pool leaves its acknowledgements to the event loop, but does not wake it.
                     self._inbox.post()
                     interval = min(2 * interval, _WAKE_INTERVAL_MAX)
