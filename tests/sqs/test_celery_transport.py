@@ -207,6 +207,18 @@ def test_a_warm_shutdown_acknowledges_running_tasks_and_releases_prefetched_ones
     ] * 8
 
 
+def test_tasks_that_were_leased_ahead_are_released_when_tasks_become_slow(app: Application) -> None:
+    app.settings |= LATE | {"worker_prefetch_multiplier": 2, "broker_transport_options": {"queue_options": {"partitions": 1}}}
+    words = [f"plain-{index}" for index in range(300)]
+    app.send(*words[:200], "waiting-1", "waiting-2", *words[200:])
+    with app.working():
+        app.await_events("started", "waiting-1", "waiting-2")
+        app.await_depth(acquired=4)
+        app.end_waiting()
+        app.await_depth(depth=0)
+    assert sorted(app.events("finished")) == sorted([*words, "waiting-1", "waiting-2"])
+
+
 @pytest.mark.parametrize("is_late", [True, False])
 def test_the_task_of_a_killed_worker_runs_again_only_with_acks_late(app: Application, is_late: bool) -> None:
     app.settings |= SHORT_LEASE | {"task_acks_late": is_late}

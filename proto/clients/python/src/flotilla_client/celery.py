@@ -17,7 +17,6 @@ import os
 import re
 import socket
 import threading
-import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -42,6 +41,7 @@ from . import (
     UnsupportedError,
     connect,
 )
+from ._clock import monotonic
 from ._session import CLOSE_TIMEOUT
 
 __all__ = ["Transport"]
@@ -125,7 +125,7 @@ class _Subscription:
         with self._has_outcomes:
             self._outcomes.setdefault(outcome, []).append(job)
             self._held -= 1
-            self._settled_at.append(time.monotonic())
+            self._settled_at.append(monotonic())
             self._has_outcomes.notify()
             self._admit()
 
@@ -184,7 +184,7 @@ class _Subscription:
             self._has_capacity.notify()
 
     def _read_ahead(self) -> int:
-        start = time.monotonic() - _READ_AHEAD_TIME
+        start = monotonic() - _READ_AHEAD_TIME
         while self._settled_at and self._settled_at[0] < start:
             self._settled_at.popleft()
         return len(self._settled_at) if len(self._settled_at) >= _READ_AHEAD_MIN else 0
