@@ -196,6 +196,29 @@ impl Leases {
                 *extend_at = Some(now);
             }
         }
+        self.extend_due(now);
+    }
+
+    /// Queues the extensions that are due, and marks the leases that have expired.
+    fn extend_due(&mut self, now: Monotonic) {
+        let mut due = Vec::new();
+        for (id, held) in &mut self.held {
+            let Stage::InWork { since, lease, extend_at, expires_at, .. } = &mut held.stage else { continue };
+            if *expires_at <= now {
+                lease.lost.raise();
+            }
+            if extend_at.is_some_and(|at| at <= now) {
+                *extend_at = None;
+                if now.since(*since) < self.options.lease_max {
+                    due.push((id.clone(), held.key.clone()));
+                }
+            }
+        }
+        for (id, key) in due {
+            let extension = Ending::new(Outcome::Extend).after(Some(self.lease()));
+            let settlement = self.settlement(&id, &key, extension, now);
+            self.outbox(&key).push(settlement);
+        }
     }
 
     /// Whether a partition is read, of this topic or of any.
@@ -460,24 +483,7 @@ impl Leases {
         // The application can no longer settle a lost record whose lease it has dropped.
         let is_abandoned = |held: &Held| matches!(&held.stage, Stage::InWork { lease, .. } if lease.lost.is_raised() && Arc::strong_count(lease) == 1);
         self.in_work -= self.held.extract_if(|_, held| is_abandoned(held)).count();
-        let mut due = Vec::new();
-        for (id, held) in &mut self.held {
-            let Stage::InWork { since, lease, extend_at, expires_at, .. } = &mut held.stage else { continue };
-            if *expires_at <= now {
-                lease.lost.raise();
-            }
-            if extend_at.is_some_and(|at| at <= now) {
-                *extend_at = None;
-                if now.since(*since) < self.options.lease_max {
-                    due.push((id.clone(), held.key.clone()));
-                }
-            }
-        }
-        for (id, key) in due {
-            let extension = Ending::new(Outcome::Extend).after(Some(self.lease()));
-            let settlement = self.settlement(&id, &key, extension, now);
-            self.outbox(&key).push(settlement);
-        }
+        self.extend_due(now);
         let over: Vec<Settlement> =
             self.outboxes.values_mut().flat_map(|outbox| outbox.give_up(Some(now))).collect();
         for settlement in &over {

@@ -28,7 +28,7 @@ pub struct Addon(Rc<Context>);
 
 #[napi]
 impl Addon {
-    /// The event loop calls `wake` when `take` has something to return. [`Context`] describes the other functions.
+    /// The event loop calls `wake` when `take` has something to return. `Context` describes the other functions.
     #[napi(constructor)]
     pub fn new(
         wake: Function<(), ()>,
