@@ -1,7 +1,7 @@
 //! Feature levels: which commands, rows, frames and disk format a cluster may use.
 //!
-//! A cluster has one level, which never falls. Each build supports a range of levels. To add a level, see "Add a
-//! feature level" in `docs/CONTRIBUTING.md`.
+//! A cluster has one level, which never falls. A build serves at the previous release's level and at its own, and
+//! migrates older data. To add a level, see "Add a feature level" in `docs/CONTRIBUTING.md`.
 
 use crate::error::{Describe, Failure, Reason};
 use crate::id::{NodeId, number};
@@ -13,42 +13,9 @@ number! {
 }
 
 impl FeatureLevel {
-    /// Everything in builds from before feature levels.
-    pub const BASE: Self = Self(0);
-    /// Nodes enforce feature levels, and the disk format follows the level.
-    pub const ENFORCED: Self = Self(1);
-    /// Log time can be reset, and queue groups count the records that were removed before they were settled.
-    pub const RETENTION: Self = Self(2);
-    /// Replicas have generations, so they can be moved and rebuilt.
-    pub const GENERATIONS: Self = Self(3);
-    /// Nodes can join, drain and be removed, and the controller records why each shard moves.
-    pub const NODES: Self = Self(4);
-    /// Queue groups can be paused and moved to another offset.
-    pub const QUEUE_CONTROL: Self = Self(5);
-    /// Consumer groups and queue groups can have a filter.
-    pub const FILTERS: Self = Self(6);
-    /// Topics can limit the backlog of their groups, and queue groups can have a rate limit and a canary.
-    pub const ROLLOUT: Self = Self(7);
-    /// The controller stores schemas, topics can require them, and ACLs can apply to subjects.
-    pub const SCHEMAS: Self = Self(8);
-    /// Queue settlements can be part of a transaction.
-    pub const SETTLEMENTS: Self = Self(9);
-    /// Partitions store Kafka batches and index record timestamps, and nodes register a Kafka address.
-    pub const KAFKA: Self = Self(10);
-    /// Consumer groups can use Kafka's classic protocol, and their ids can contain any printable character.
-    pub const KAFKA_GROUPS: Self = Self(11);
-    /// Kafka producers can use transactions.
-    pub const KAFKA_TRANSACTIONS: Self = Self(12);
-    /// Kafka consumers can use server-side assignment (KIP-848).
-    pub const KAFKA_ASSIGNMENT: Self = Self(13);
-    /// Topics can be compacted by key, and partitions store old records in chunks.
-    pub const COMPACTION: Self = Self(14);
-    /// The additions of release 0.2.0.
-    pub const V0_2: Self = Self(15);
-    /// The additions of release 0.3.0.
-    pub const V0_3: Self = Self(16);
-    /// The additions of release 0.4.0.
-    pub const V0_4: Self = Self(17);
+    /// The lowest level at which this build serves: that of release 0.4.0. It includes everything that earlier
+    /// releases added.
+    pub const OLDEST: Self = Self(17);
     /// The additions of release 0.5.0.
     pub const V0_5: Self = Self(18);
     /// The highest level of this build.
@@ -69,12 +36,10 @@ pub struct LevelRange {
 impl LevelRange {
     /// This build.
     pub const SUPPORTED: Self = Self::up_to(FeatureLevel::LATEST);
-    /// A build from before feature levels, which reports no range.
-    pub const BASE: Self = Self::up_to(FeatureLevel::BASE);
 
-    /// All levels up to `max`.
+    /// The levels from [`FeatureLevel::OLDEST`] to `max`.
     pub const fn up_to(max: FeatureLevel) -> Self {
-        Self { min: FeatureLevel::BASE, max }
+        Self { min: FeatureLevel::OLDEST, max }
     }
 }
 
@@ -185,19 +150,20 @@ mod tests {
     #[test]
     fn a_refusal_names_the_nodes_that_are_old_or_offline() {
         let node = |id, levels, online| NodeSupport { node: NodeId(id), levels, online };
-        let (old, new) = (Some(LevelRange::BASE), Some(LevelRange::up_to(FeatureLevel(1))));
+        let (current, required) = (FeatureLevel::OLDEST, FeatureLevel::V0_5);
+        let (old, new) = (Some(LevelRange::up_to(current)), Some(LevelRange::up_to(required)));
         let nodes = [node(1, new, true), node(2, old, true), node(3, new, false), node(4, None, false)];
-        let failure = LevelTooLow::new(FeatureLevel(1), FeatureLevel(0), nodes).describe();
+        let failure = LevelTooLow::new(required, current, nodes).describe();
         assert_eq!(
             failure.message,
-            "feature level 1 is required, but the cluster is at level 0: node 2 supports only level 0, \
-             node 3 is offline (last seen with levels 0 to 1), node 4 is offline; \
+            "feature level 18 is required, but the cluster is at level 17: node 2 supports only level 17, \
+             node 3 is offline (last seen with levels 17 to 18), node 4 is offline; \
              upgrade and start all nodes, then run `flotilla cluster upgrade finalize`"
         );
         assert!(failure.metadata.contains(&("nodes", "2,3,4".to_owned())), "{failure:?}");
         assert_eq!(
-            LevelTooLow::new(FeatureLevel(1), FeatureLevel(0), [nodes[0]]).to_string(),
-            "feature level 1 is required, but the cluster is at level 0; run `flotilla cluster upgrade finalize`"
+            LevelTooLow::new(required, current, [nodes[0]]).to_string(),
+            "feature level 18 is required, but the cluster is at level 17; run `flotilla cluster upgrade finalize`"
         );
     }
 }
