@@ -14,7 +14,7 @@ use flotilla_tests::command::{ended, flotilla};
 use flotilla_tests::provided;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, Running, judge, scan, scan_replicas};
-use flotilla_types::{FeatureLevel, LevelRange};
+use flotilla_types::FeatureLevel;
 use resources::{Files, Resources};
 use serde_json::Value;
 use std::time::Duration;
@@ -23,8 +23,6 @@ const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 6;
 /// Records that must be acknowledged in each state of the cluster.
 const RECORDS: usize = 2000;
-/// The level of the first release with packages for Python and TypeScript.
-const PACKAGES_LEVEL: u32 = 14;
 
 fn upgrade(cluster: &Cluster, command: &str) -> Value {
     flotilla(cluster, &format!("cluster upgrade {command} -o json"), "").json()
@@ -43,7 +41,7 @@ fn start(cluster: &mut Cluster, id: u32, build: &Binaries) {
 /// What must work after each step.
 struct Workload {
     records: Running,
-    resources: Option<Resources>,
+    resources: Resources,
 }
 
 /// One step of the documented procedure.
@@ -55,9 +53,7 @@ async fn replace(cluster: &mut Cluster, load: &Workload, id: u32, build: &Binari
     cluster.node(id).wait_ready(PROGRESS).await;
     flotilla(cluster, "cluster health --exit-when-healthy --timeout 2m", "").succeeded();
     load.records.acknowledges(RECORDS, PROGRESS).await;
-    if let Some(resources) = &load.resources {
-        resources.verify(cluster);
-    }
+    load.resources.verify(cluster);
 }
 
 async fn logged(cluster: &mut Cluster, id: u32, text: &str) {
@@ -75,37 +71,26 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     let new = binaries::plain();
     let latest = FeatureLevel::LATEST.get();
     let files = Files::new(&old);
-    let mut cluster = Cluster::new(3, &files.as_ref().map(Files::settings).unwrap_or_default());
+    let mut cluster = Cluster::new(3, &files.settings());
     for node in &mut cluster.nodes {
         node.use_build(&old, &[]);
         node.init = "--init";
     }
-    if files.is_some() {
-        dead_letters::enable_kafka(&cluster);
-    }
+    dead_letters::enable_kafka(&cluster);
     cluster.start_all().await;
     Wire::to(&cluster.nodes[0].client())
         .create_topic(TOPIC, PARTITIONS as i32, 3, TopicConfig::default())
         .await;
     let paced = Load { pause: Duration::from_millis(1), ..Load::to(TOPIC, PARTITIONS) };
-    let resources = match &files {
-        Some(files) => Some(Resources::create(&cluster, &files.admin(&old)).await),
-        None => None,
-    };
+    let resources = Resources::create(&cluster, &files.admin(&old)).await;
     let load = Workload { records: Running::start(&cluster, paced).await, resources };
     load.records.acknowledges(RECORDS, PROGRESS).await;
-    let old_level = initial_level(&cluster);
-    let mut applications =
-        vec![Application::start(&cluster, &old, Client::Cli, load.resources.as_ref()).await];
-    if old_level >= PACKAGES_LEVEL {
-        for client in [Client::Python, Client::TypeScript] {
-            applications.push(Application::start(&cluster, &old, client, load.resources.as_ref()).await);
-        }
+    let mut applications = Vec::new();
+    for client in [Client::Cli, Client::Python, Client::TypeScript] {
+        applications.push(Application::start(&cluster, &old, client, &load.resources).await);
     }
-    let letters = match &files {
-        Some(files) => Some(DeadLetters::start(&cluster, &old, files.admin(&old)).await),
-        None => None,
-    };
+    let mut letters = DeadLetters::start(&cluster, &old, files.admin(&old)).await;
+    let old_level = upgrade(&cluster, "status")["level"].as_u64().expect("a level") as u32;
     if old_level == latest {
         // No level is raised, so every node can be rolled back at any time.
         for build in [new, &old, new] {
@@ -120,10 +105,8 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     }
     let arguments = ["cluster", "health", "--endpoints", &cluster.nodes[0].client()];
     ended(binaries::command(&old.cli).args(arguments), &arguments, "").succeeded();
-    if let Some(mut letters) = letters {
-        letters.add_share_consumer(&cluster, "share-after").await;
-        letters.finish(&cluster).await;
-    }
+    letters.add_share_consumer(&cluster, "share-after").await;
+    letters.finish(&cluster).await;
 
     for application in applications {
         application.finish(&cluster).await;
@@ -136,33 +119,17 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     cluster.assert_healthy();
 }
 
-/// The level of a cluster in which all nodes run the old build.
-fn initial_level(cluster: &Cluster) -> u32 {
-    let status = flotilla(cluster, "cluster upgrade status -o json", "");
-    if status.code == Some(0) {
-        return status.json()["level"].as_u64().expect("a level") as u32;
-    }
-    assert_eq!(status.refused().0, "UNSUPPORTED_VERSION", "{status:?}");
-    let text = flotilla(cluster, "cluster upgrade status", "");
-    assert!(text.errors.contains("upgrade one node first"), "{text:?}");
-    0
-}
-
 /// Upgrades to a build with a higher feature level.
 async fn raise_level(cluster: &mut Cluster, load: &Workload, old: &Binaries, old_level: u32) {
     let (new, latest) = (binaries::plain(), FeatureLevel::LATEST.get());
-    let old_levels = LevelRange::up_to(FeatureLevel(old_level));
 
     // The first node. An old node leads the controller, because the restarted one has handed its leadership over.
     replace(cluster, load, 1, new).await;
     assert_eq!(upgrade(cluster, "status")["state"], "WAITING");
     let refused = flotilla(cluster, "cluster upgrade finalize", "");
-    assert!(
-        refused
-            .errors
-            .contains(&format!("node 2 supports only {old_levels}, node 3 supports only {old_levels}")),
-        "{refused:?}"
-    );
+    for blocker in ["node 2 supports only level", &format!(" {old_level}, node 3 supports only level")] {
+        assert!(refused.errors.contains(blocker), "{refused:?}");
+    }
     assert_eq!(upgrade(cluster, "hold")["state"], "HELD");
 
     // All nodes, then a rollback of the one that wrote the hold.

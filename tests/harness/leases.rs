@@ -1,7 +1,7 @@
 //! The rules of a queue group, checked on what its workers received, how they settled it, and what is there in the end.
 //!
 //! The rules hold for every delivery, including those of a leader that is cut off. Only exclusive leases are checked
-//! within one [`Delivery::term`], because they are not replicated below feature level 16.
+//! within one [`Delivery::term`]. The simulation of jobs checks them across leaders.
 
 use crate::queue::Place;
 use bytes::Bytes;
@@ -212,7 +212,6 @@ fn settled_late(deliveries: &[&Delivery]) -> bool {
     successions(deliveries).any(|(first, second)| first.ends().any(|said| said.asked > second.received))
 }
 
-/// Below feature level 16, a lease ends with its leader.
 fn leased_twice(deliveries: &[&Delivery]) -> bool {
     successions(deliveries).any(|(first, second)| {
         first.term.is_some() && first.term == second.term && second.received < first.until

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::scenario::Scenario;
 use crate::{operator, placement};
 use flotilla_broker::membership::{CancelMoves, UpdateBalancer};
-use flotilla_types::{FeatureLevel, Generation, NodeId, ShardId};
+use flotilla_types::{Generation, NodeId, ShardId};
 use std::time::Duration;
 
 /// The longest wait for a move to cancel.
@@ -37,8 +37,7 @@ pub async fn cancel_moves(scenario: &Scenario) {
 /// Once the faults have ended, the placement stops changing and the balancer proposes nothing more.
 pub async fn audit(caller: &Caller) {
     let cluster = &caller.cluster;
-    let has_level = cluster.ids().into_iter().any(|node| cluster.disk(node).level() >= FeatureLevel::NODES);
-    if !cluster.params.changes_nodes || !has_level {
+    if !cluster.params.changes_nodes {
         return;
     }
     let mut proposed = None;

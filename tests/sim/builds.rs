@@ -1,6 +1,6 @@
 //! Mixed builds: nodes are upgraded and rolled back when they restart, while the feature level rises.
 //!
-//! An old build is this build with the range of level 0, or of the previous release.
+//! An old build is this build with the range of the previous release.
 
 use crate::calls::context;
 use crate::cluster::Cluster;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+const PREVIOUS: LevelRange = LevelRange::up_to(FeatureLevel::OLDEST);
 /// Interval between two attempts to finalize without the offline nodes.
 const FINALIZE_INTERVAL: Duration = Duration::from_secs(4);
 
@@ -45,10 +46,10 @@ impl Builds {
     /// The range of the build that starts on a disk of this level. An old build refuses a raised disk format.
     pub fn choose(&self, disk: FeatureLevel) -> LevelRange {
         if self.is_previous.load(Ordering::Relaxed) {
-            return LevelRange::up_to(FeatureLevel::V0_2);
+            return PREVIOUS;
         }
-        let may_be_old = self.is_mixed.load(Ordering::Relaxed) && disk == FeatureLevel::BASE;
-        if may_be_old && self.dice.lock().below(3) == 0 { LevelRange::BASE } else { LevelRange::SUPPORTED }
+        let may_be_old = self.is_mixed.load(Ordering::Relaxed) && disk <= PREVIOUS.max;
+        if may_be_old && self.dice.lock().below(3) == 0 { PREVIOUS } else { LevelRange::SUPPORTED }
     }
 }
 
@@ -76,7 +77,7 @@ pub async fn finalize_impatiently(cluster: Arc<Cluster>) {
 /// Upgrades the nodes that still run an old build.
 pub async fn upgrade_all(cluster: &Arc<Cluster>) {
     cluster.builds.is_mixed.store(false, Ordering::Relaxed);
-    let is_raised = cluster.ids().into_iter().any(|id| cluster.disk(id).level() > FeatureLevel::BASE);
+    let is_raised = cluster.ids().into_iter().any(|id| cluster.disk(id).level() > PREVIOUS.max);
     for id in cluster.ids() {
         if is_old(cluster, id) {
             cluster

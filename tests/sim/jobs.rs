@@ -2,7 +2,7 @@
 //! of the nemesis. Key order excludes a ranking by header, so two groups consume the same topic. A third one has only streams,
 //! whose leases are committed ahead, and a filter that comes and goes.
 //!
-//! The groups are created at the latest feature level, where a lease outlives its leader. [`crate::workers`] also runs below it.
+//! The groups are created at the latest feature level. [`crate::workers`] also runs during upgrades.
 //!
 //! No job or ordered key may have two live leases, and no later request may deliver a cancelled job. Clocks jump in every
 //! fourth seed; leases are then compared only within one term.

@@ -83,7 +83,7 @@ fn choose_shard(scenario: &Scenario) -> Option<(ShardId, Vec<NodeId>)> {
     Some((shard, placements.remove(&shard)?.nodes))
 }
 
-/// Requests a move at a random node. A refusal is not an error: the cluster may lack a majority or the feature level.
+/// Requests a move at a random node. A refusal is not an error: the cluster may lack a majority.
 async fn request(scenario: &Scenario, shard: ShardId, to: &[NodeId]) {
     let cluster = &scenario.cluster;
     let running: Vec<NodeId> =

@@ -14,7 +14,7 @@ use crate::{balancer, moves, placement, redundancy};
 use flotilla_broker::admin::UpdateTopic;
 use flotilla_broker::membership::{MovePartition, NodeAction};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{FeatureLevel, NodeId, PartitionId, ShardId, TopicName};
+use flotilla_types::{NodeId, PartitionId, ShardId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -42,10 +42,6 @@ const STALL: Duration = Duration::from_secs(5);
 
 /// Runs one fault, in a third of the cases with a crash at a random step.
 pub async fn run(scenario: Scenario) {
-    let cluster = &scenario.cluster;
-    if cluster.ids().into_iter().all(|node| cluster.disk(node).level() < FeatureLevel::NODES) {
-        return;
-    }
     if scenario.caller.below(3) == 0 {
         futures::future::join(crash(&scenario), change(&scenario)).await;
     } else {

@@ -5,7 +5,7 @@
 use crate::cluster::Cluster;
 use crate::placement::{self, Placement};
 use flotilla_machine::controller::Controller;
-use flotilla_types::{FeatureLevel, NodeId, ReplicaId, ShardId};
+use flotilla_types::{NodeId, ReplicaId, ShardId};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -59,8 +59,7 @@ pub fn endangered(cluster: &Cluster, node: NodeId) -> Option<Vec<ShardId>> {
     let disk = cluster.disk(node);
     let controller = placement::leader(cluster, ShardId::CONTROLLER)?;
     let known = controller.read(|machine| machine.controller()?.nodes().get(&node)?.store);
-    if cluster.is_starting(node) || known != Some(disk.store_id()) || disk.level() < FeatureLevel::GENERATIONS
-    {
+    if cluster.is_starting(node) || known != Some(disk.store_id()) {
         return None;
     }
     let placements = placement::all(cluster)?.into_iter();

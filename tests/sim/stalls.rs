@@ -13,7 +13,7 @@
 //! | An idle leader is replaced without noticing, and then reaches only followers, which may have restarted | It has no lease |
 //! | Pauses, restarts, transfers and partly healed links overlap | Every partition commits within 10 s after they end |
 //!
-//! The rates of the clocks differ by up to 9.9%. Every fifth seed starts at feature level 15 and is upgraded between faults.
+//! The rates of the clocks differ by up to 9.9%. Every fifth seed starts with the previous release, and is upgraded between faults.
 
 mod clients;
 mod deposed;
@@ -74,7 +74,7 @@ async fn run_faults(clients: &Clients) -> Result<(), String> {
     let cluster = &clients.caller.cluster;
     clients.commit_all("at the start").await?;
     if cluster.builds.start_upgrade() {
-        await_stable(cluster, FeatureLevel::V0_2).await?;
+        await_stable(cluster, FeatureLevel::OLDEST).await?;
         deposed::run(clients).await?;
         random_faults(clients).await?;
         crate::builds::upgrade_all(cluster).await;

@@ -426,7 +426,7 @@ mod tests {
         PeerRegistry::new(
             me,
             KnownStores::default(),
-            NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE),
+            NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::OLDEST),
         )
     }
 
@@ -437,7 +437,7 @@ mod tests {
             ("a reconnect of the same process", 5, 40, false),
             ("a power cut that took only unsynced batches", 6, 100, false),
             ("a restart", 6, 130, false),
-            ("an older build", 6, 0, false),
+            ("a node whose store is not open", 6, 0, false),
             ("an old copy", 6, 99, true),
         ] {
             let (one, mut two) = (registry(1), registry(2));

@@ -6,7 +6,7 @@ use crate::listener::{Client, Connection, Protocol, Settings};
 use flotilla_broker::{Broker, Context, Denied, PasswordLogin, ShownToken};
 use flotilla_kafka::{ConnectionError, Service};
 use flotilla_tls::{Stream, TlsError};
-use flotilla_types::{FeatureLevel, Principal};
+use flotilla_types::Principal;
 use futures::future::BoxFuture;
 use std::io;
 use std::sync::Arc;
@@ -62,13 +62,6 @@ impl Protocol for Kafka {
         let remote = connection.client.address;
         let listener = &self.listeners[connection.socket];
         let name = &listener.security.name;
-        if !name.is_empty() && !self.broker.has_level(FeatureLevel::V0_2) {
-            tracing::warn!(
-                "refused a Kafka client: listener {name} requires feature level {}",
-                FeatureLevel::V0_2
-            );
-            return;
-        }
         let authenticator = ClientAuthenticator { kafka: self, listener, client: &connection.client };
         match Box::pin(self.service.serve(stream, name, authenticator, connection.closing())).await {
             Ok(()) => {}

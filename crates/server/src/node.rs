@@ -8,6 +8,7 @@ mod context;
 mod error;
 mod heal;
 mod join;
+mod migration;
 mod peers;
 mod ports;
 mod quarantine;

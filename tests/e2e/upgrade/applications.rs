@@ -108,21 +108,15 @@ pub struct Application {
 }
 
 impl Application {
-    /// Returns when the consumer and the worker receive records. With `resources`, the topic is tiered and the clients
-    /// are subject to ACLs.
-    pub async fn start(
-        cluster: &Cluster,
-        old: &Binaries,
-        client: Client,
-        resources: Option<&Resources>,
-    ) -> Self {
+    /// Returns when the consumer and the worker receive records. The topic is tiered, and the clients are subject to ACLs.
+    pub async fn start(cluster: &Cluster, old: &Binaries, client: Client, resources: &Resources) -> Self {
         let topic = client.topic();
-        let tiering = resources.map_or("", |_| " --local-retention 1s");
-        flotilla(cluster, &format!("topic create {topic} --partitions 3{tiering}"), "").succeeded();
+        flotilla(cluster, &format!("topic create {topic} --partitions 3 --local-retention 1s"), "")
+            .succeeded();
         let command = |role: &str| {
             let mut command = client.command(old, role);
             command.env("FLOTILLA_ENDPOINTS", cluster.endpoints().join(",")).stdin(Stdio::null());
-            command.envs(resources.map(|resources| ("FLOTILLA_TOKEN", &resources.app.token)));
+            command.env("FLOTILLA_TOKEN", &resources.app.token);
             command
         };
         let producer = Producer::start(cluster, &mut command("produce"), &topic, RECORD_INTERVAL);

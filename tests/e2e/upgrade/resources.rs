@@ -8,21 +8,17 @@ use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
 
-/// The bucket and the administrator's token of a release that has an archive.
+/// The bucket and the administrator's token.
 pub struct Files(TempDir);
 
 impl Files {
-    /// `None` if the release has no archive.
-    pub fn new(old: &Binaries) -> Option<Self> {
+    pub fn new(old: &Binaries) -> Self {
         let run = |arguments: &[&str]| ended(binaries::command(&old.cli).args(arguments), arguments, "");
-        if run(&["archive", "flush", "--help"]).code != Some(0) {
-            return None;
-        }
         let directory = tempfile::tempdir().expect("a temporary directory");
         std::fs::create_dir(directory.path().join("bucket")).expect("the directory is writable");
         std::fs::write(directory.path().join("admin.token"), run(&["token", "generate"]).succeeded().out)
             .expect("the directory is writable");
-        Some(Self(directory))
+        Self(directory)
     }
 
     /// Clients without a token keep full access.

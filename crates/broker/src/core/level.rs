@@ -1,7 +1,6 @@
 //! Checks the feature level that a call requires.
 
 use super::Core;
-use crate::access::Denied;
 use flotilla_machine::Command;
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
@@ -20,7 +19,7 @@ impl Core {
         let quarantined = |why| Failure::new(Reason::StorageFailure, format!("node is quarantined: {why}"));
         let host = &self.serving().map_err(quarantined)?.host;
         // Read first, because the level rises before the bootstrap ends.
-        let is_new = host.level() == FeatureLevel::BASE && self.is_bootstrapping();
+        let is_new = host.level() == FeatureLevel::OLDEST && self.is_bootstrapping();
         host.require_level(required).map_err(|error| {
             if !is_new || error.blockers.iter().any(|node| node.lacks(required)) {
                 return error.describe();
@@ -30,43 +29,23 @@ impl Core {
         })
     }
 
-    /// Rejects a request with ids of these levels, if older nodes could receive them.
-    pub(crate) fn require_id_levels(
-        &self,
-        levels: impl IntoIterator<Item = FeatureLevel>,
-    ) -> Result<(), Denied> {
-        let Some(required) = levels.into_iter().max().filter(|level| *level > FeatureLevel::BASE) else {
-            return Ok(());
-        };
-        self.require_level(required).map_err(|mut failure| {
-            if failure.reason == Reason::UnsupportedVersion {
-                let rule = match required {
-                    FeatureLevel::V0_4 => "cannot use an id above 249 bytes",
-                    _ => "cannot use an id that is not a valid topic name, or a member id above 128 bytes",
-                };
-                failure.message = format!("{rule}: {}", failure.message);
-            }
-            Denied::UnsupportedId(Box::new(failure))
-        })
-    }
-
     /// Whether commands of this level may be proposed.
     pub(crate) fn has_level(&self, level: FeatureLevel) -> bool {
         self.serving.as_ref().is_ok_and(|serving| serving.host.level() >= level)
     }
 
-    /// Makes a shard that this node leads apply the next proposals with the limits of feature level 17, if the cluster has
-    /// that level. If this proposal fails, so do those.
+    /// Makes a shard that this node leads apply the next proposals with the limits of the oldest supported level. A shard
+    /// starts without a level. If this proposal fails, so do those.
     pub(crate) fn adopt_level(&self, shard: &Shard) {
-        let level = FeatureLevel::V0_4;
-        if self.has_level(level) && shard.read(flotilla_machine::Shard::level) < level {
+        let level = FeatureLevel::OLDEST;
+        if shard.read(flotilla_machine::Shard::level) < level {
             drop(shard.propose(Command::AdoptLevel(level), bytes::Bytes::new()));
         }
     }
 
     /// Whether a new cluster is about to set its first level: it has none, and no node prevents it.
     pub fn is_initializing_level(&self) -> bool {
-        self.require_level(FeatureLevel::ENFORCED).is_err_and(|failure| failure.action == Action::Retry)
+        self.require_level(FeatureLevel::LATEST).is_err_and(|failure| failure.action == Action::Retry)
     }
 
     fn is_bootstrapping(&self) -> bool {

@@ -2,21 +2,13 @@
 
 use super::Core;
 use flotilla_machine::controller::GroupRecord;
-use flotilla_types::{FeatureLevel, GroupId, TopicName};
+use flotilla_types::{GroupId, TopicName};
 use std::time::Duration;
 
-/// The controller's setting that exists until all groups from before feature level 16 have a record.
-pub(crate) const QUEUE_MIGRATION: &str = "queues.migration";
 /// How long a lookup waits for the controller before it uses the local replica.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Core {
-    /// Whether every queue group has a record.
-    pub(crate) fn has_queue_records(&self) -> bool {
-        self.has_level(FeatureLevel::V0_3)
-            && self.read_controller(|state| !state.settings().contains_key(QUEUE_MIGRATION)).unwrap_or(false)
-    }
-
     /// The record has no topics if the group does not exist.
     pub(crate) fn queue_record(&self, group: &GroupId) -> GroupRecord {
         self.read_controller(|state| state.queue_groups().all().get(group).cloned())

@@ -47,6 +47,8 @@ pub(crate) async fn run_planner(manager: Arc<MembershipManager>) {
             manager.core.metrics.rack_dependent_shards.show([]);
         } else if routes.cluster.is_none() {
             set_up(&manager).await;
+        } else if let Err(error) = manager.core.migrate_controller().await {
+            tracing::warn!(%error, "cannot migrate the controller yet");
         } else {
             // The coordinators come last, so a leader that takes over an unfinished setup repeats both steps.
             if routes.coordinators.is_empty() && initialize_level(&manager).await {
@@ -65,8 +67,12 @@ pub(crate) async fn run_planner(manager: Arc<MembershipManager>) {
 async fn set_up(manager: &MembershipManager) {
     let command =
         Command::Bootstrap { cluster: manager.core.info.cluster, nodes: manager.core.info.initial.clone() };
-    match manager.core.command(command).await {
-        Ok(_) => {
+    let bootstrap = async {
+        manager.core.propose_to(&*manager.core.controller()?, command).await?;
+        manager.core.migrate_controller().await
+    };
+    match bootstrap.await {
+        Ok(()) => {
             tracing::info!(cluster = %manager.core.info.cluster, "cluster bootstrapped");
             initialize_level(manager).await;
         }

@@ -1,25 +1,20 @@
 //! Rolling upgrades: raises the cluster's feature level, automatically or on request, or holds it.
 //!
 //! Every node observes the handshakes of its peers and measures how long all have supported a higher level, so the
-//! delay survives a change of the controller's leader. Only that leader proposes. It uses commands that every build
-//! applies: the level is a feature, and the hold is a setting.
+//! delay survives a change of the controller's leader. Only that leader proposes. The level is a feature of the
+//! controller, and the hold is a setting.
 
 mod status;
 
 pub use status::{FeatureUpdate, Features, UpgradeState};
 
 use super::MembershipManager;
-use super::leaders::TransferLeadership;
 use crate::context::Context;
 use crate::core::control::{ControllerLeader, Error, Version, read_state};
-use crate::core::queue_groups::QUEUE_MIGRATION;
-use crate::forward::{
-    Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
-};
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{CLUSTER_FEATURE, Command};
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, Monotonic, NodeId, ShardId};
-use futures::future::BoxFuture;
+use flotilla_types::{FeatureLevel, Monotonic, ShardId};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,27 +36,9 @@ pub(super) struct Upgrade {
 declare_request! {
     type FeatureUpdate;
     wire: Wire::new("UpdateFeatures", "Done"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::InDoubt,
     handle: |update, manager: &MembershipManager| -> Version { manager.update_features_here(update).await }
-}
-
-impl LeaderRequest for FeatureUpdate {
-    type Leader = ControllerLeader;
-
-    fn leader(&self) -> ControllerLeader {
-        ControllerLeader
-    }
-
-    fn retry(&self) -> Retry {
-        Retry::InDoubt
-    }
-
-    /// Sent at any cluster level, but only to a node that supports level 1.
-    fn attempt(self, attempt: Attempt<'_, Self>) -> BoxFuture<'_, ResultOf<Self>> {
-        Box::pin(async move {
-            attempt.component.ensure_upgraded_leader(attempt.node).await?;
-            attempt.send(self, Duration::ZERO).await
-        })
-    }
 }
 
 impl MembershipManager {
@@ -75,10 +52,6 @@ impl MembershipManager {
 
     async fn try_update_features(&self, context: &Context, update: FeatureUpdate) -> Result<Features, Error> {
         self.core.freshen().await?;
-        if let FeatureUpdate::Finalize { without } = &update {
-            // The leader checks again. A request that must fail should not move the leadership.
-            self.features()?.finalize_level(without)?;
-        }
         let version = self.call(update.clone()).await?.version;
         tracing::info!(%update, client = %context.client, "feature level request committed");
         // The other nodes raise their disk format when they reconnect.
@@ -111,21 +84,6 @@ impl MembershipManager {
         let left = ready.map(|(_, since)| self.core.config.finalize_delay.saturating_sub(now.since(since)));
         features.finalize_in = left.filter(|_| !features.held);
         Ok(features)
-    }
-
-    /// Whether the controller's leader can decode `UpdateFeatures`. If its build is too old, the leadership is moved
-    /// to this node with a call that every build knows, and the caller retries.
-    async fn ensure_upgraded_leader(&self, leader: NodeId) -> Result<(), Error> {
-        let support = self.core.serving().map_err(Error::quarantined)?.host.support(leader);
-        if leader == self.core.info.id || support.supports(FeatureLevel::ENFORCED) {
-            return Ok(());
-        }
-        if support.online {
-            let transfer = TransferLeadership { shard: ShardId::CONTROLLER, to: Some(self.core.info.id) };
-            let error = self.send(leader, transfer).await.err().map(tracing::field::display);
-            tracing::info!(%leader, error, "requested the controller's leadership from a node with an older build");
-        }
-        Err(Error::ControllerAway(format!("its leader cannot change feature levels: {support}")))
     }
 
     /// Handles a request on the controller's leader.
@@ -191,14 +149,6 @@ impl MembershipManager {
 
     async fn raise(&self, features: &Features, level: FeatureLevel, cause: &str) -> Result<(), Error> {
         if level > features.level {
-            if features.level < FeatureLevel::V0_3
-                && level >= FeatureLevel::V0_3
-                && self.core.read_controller(|state| !state.topics().is_empty())?
-            {
-                self.set(QUEUE_MIGRATION, Some(String::new())).await?;
-                self.core.command(self.core.read_controller(|state| state.mark_letters(false))?).await?;
-            }
-
             self.core
                 .command(Command::SetFeature { name: CLUSTER_FEATURE.to_owned(), level: level.get() })
                 .await?;

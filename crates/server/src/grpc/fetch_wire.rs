@@ -19,7 +19,7 @@ pub(super) fn partition_from_wire(wire: v1::FetchPartition) -> Result<fetch::Fet
         topic_id: convert::topic_id(wire.topic_id.as_deref())?,
         offset: convert::log::offset_from_wire("fetch_offset", wire.fetch_offset)?,
         leader_epoch: epoch.transpose()?,
-        // Kafka's clients use -1 for an unknown epoch, and older nodes accept any value.
+        // Kafka's clients use -1 for an unknown epoch.
         last_fetched_epoch: wire.last_fetched_epoch.and_then(|epoch| u64::try_from(epoch).ok()).map(Term),
         max_bytes: count("max_bytes", wire.max_bytes)?,
     })

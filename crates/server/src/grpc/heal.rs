@@ -10,7 +10,6 @@ pub(super) fn error_from_status(node: NodeId, status: &Status) -> HealError {
         Code::NotFound => HealError::UnknownNode(node),
         Code::Unavailable => HealError::Unreachable(why),
         Code::FailedPrecondition => HealError::Refused(why),
-        Code::Unimplemented => HealError::BuildTooOld(node),
         _ => HealError::Unconfirmed(node, why),
     }
 }
@@ -27,7 +26,6 @@ mod tests {
             (Code::NotFound, Reason::NotFound, "node 2 does not exist"),
             (Code::Unavailable, Reason::LeaderNotAvailable, "why; start the node, then retry"),
             (Code::FailedPrecondition, Reason::InvalidArgument, "why; `flotilla cluster health` lists"),
-            (Code::Unimplemented, Reason::UnsupportedVersion, "upgrade it first"),
             (Code::DeadlineExceeded, Reason::RequestTimedOut, "did not confirm the request to heal (why)"),
         ];
         for (code, reason, text) in cases {
@@ -36,7 +34,6 @@ mod tests {
             assert!(failure.message.contains(text), "{failure}");
             assert_eq!(failure.outcome_unknown, code == Code::DeadlineExceeded, "{failure}");
             assert!(failure.outcome_unknown || failure.action == Action::Fail, "{failure}");
-            assert!(!failure.metadata.is_empty(), "without metadata, a client would retry an old build");
         }
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct Synced {
 }
 
 impl Synced {
-    /// Whether a process that found `start_batch` on its disk lacks this batch. Older builds report 0.
+    /// Whether a process that found `start_batch` on its disk lacks this batch. It is 0 while the store is not open.
     pub(crate) const fn is_missing_in(self, incarnation: u64, start_batch: u64) -> bool {
         start_batch != 0 && incarnation != self.incarnation && start_batch < self.batch
     }

@@ -31,18 +31,19 @@ impl PeerLevels {
         wire::FeatureLevels { min: min.get(), max: max.get(), current: self.own.current().get() }
     }
 
-    /// Records a peer's range, and refuses the peer unless both builds support the higher of the two nodes' levels. A
-    /// build from before feature levels sends none, which reads as level 0.
+    /// Records a peer's range, and refuses the peer unless both builds support the higher of the two nodes' levels.
     pub(super) fn accept(&self, node: NodeId, theirs: Option<wire::FeatureLevels>) -> Result<(), Refused> {
         let wire::FeatureLevels { min, max, current } = theirs.unwrap_or_default();
+        // An earlier release would adopt this node's level without migrating its older store.
+        let max = if current < FeatureLevel::OLDEST.get() { current.max(min) } else { max };
         let levels = LevelRange { min: FeatureLevel(min), max: FeatureLevel(max) };
         self.reported.write().insert(node, levels);
         let (level, supported) = (self.own.current().max(FeatureLevel(current)), self.own.supported());
         if level > supported.max {
             return Err(Refused::OwnBuildTooOld { node, supported, level });
         }
-        // A node with an empty directory is at level 0 until it receives a frame, whatever its build requires.
-        if levels.min > level.max(supported.min) {
+        // A later release sends such a hello before it migrates its store.
+        if levels.min > level {
             return Err(Refused::BuildTooNew { node, levels, level });
         }
         self.check(node)
@@ -77,24 +78,29 @@ mod tests {
     #[test]
     fn both_builds_must_support_the_level_of_the_cluster() {
         let peer = |min, max, current| Some(wire::FeatureLevels { min, max, current });
-        // This node supports levels 0 to 2. Its level, the peer's hello, and the start of the refusal.
+        // This node supports levels 17 to 19. Its level, the peer's hello, and the start of the refusal.
         let cases = [
-            (0, None, None),
-            (1, None, Some("node 2 supports only level 0, but the cluster is at feature level 1")),
-            (2, peer(0, 1, 1), Some("node 2 supports only levels 0 to 1")),
-            (0, peer(0, 2, 2), None),
+            (17, None, Some("node 2 supports only level 0, but the cluster is at feature level 17")),
+            (17, peer(0, 17, 17), None),
             (
-                2,
-                peer(0, 3, 3),
-                Some("node 2 is at feature level 3, but its peer supports only levels 0 to 2"),
+                17,
+                peer(0, 17, 16),
+                Some("node 2 supports only levels 0 to 16, but the cluster is at feature level 17: upgrade"),
             ),
-            (1, peer(0, 3, 0), None),
-            (1, peer(1, 3, 0), None),
-            (0, peer(1, 3, 0), Some("node 2 supports only levels 1 to 3, but the cluster is still at")),
+            (19, peer(17, 18, 18), Some("node 2 supports only levels 17 to 18")),
+            (17, peer(17, 19, 19), None),
+            (
+                19,
+                peer(17, 20, 20),
+                Some("node 2 is at feature level 20, but its peer supports only levels 17 to 19"),
+            ),
+            (18, peer(17, 20, 17), None),
+            (18, peer(18, 20, 17), None),
+            (17, peer(18, 20, 17), Some("node 2 supports only levels 18 to 20, but the cluster is still at")),
         ];
         for (own, hello, expected) in cases {
             let levels =
-                PeerLevels::new(NodeLevel::in_memory(LevelRange::up_to(FeatureLevel(2)), FeatureLevel(own)));
+                PeerLevels::new(NodeLevel::in_memory(LevelRange::up_to(FeatureLevel(19)), FeatureLevel(own)));
             let refusal = levels.accept(NodeId(2), hello).err().map(|refused| refused.to_string());
             assert_eq!(refusal.is_some(), expected.is_some(), "{own} {hello:?}: {refusal:?}");
             assert!(refusal.as_deref().unwrap_or("").starts_with(expected.unwrap_or("")), "{refusal:?}");

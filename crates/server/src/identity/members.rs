@@ -64,7 +64,7 @@ impl Members {
         Some((saved.cluster, saved.node))
     }
 
-    /// Writes the file of `node`. Builds below feature level 4 reject it as a foreign file. Blocks.
+    /// Writes the file of `node`. Blocks.
     pub(crate) fn save(&self, data_dir: &Path, cluster: ClusterId, node: NodeId) -> Result<(), String> {
         // A removal is saved both as an exclusion and as a change of the members, through the same temporary file.
         static SAVING: Mutex<()> = Mutex::new(());

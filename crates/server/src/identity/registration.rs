@@ -65,7 +65,7 @@ mod tests {
         let registration = Registration {
             epoch: LogIndex(40),
             controller_generation: Generation(1),
-            level: FeatureLevel(3),
+            level: FeatureLevel::OLDEST,
         };
         save(directory.path(), second, registration).unwrap();
         assert_eq!(loaded(), [Some(Registration::default()), Some(registration), None]);

@@ -182,7 +182,7 @@ impl<'a> Admission<'a> {
     fn empty_registry(&self, store: StoreId) -> PeerRegistry {
         let (cluster, node) = (self.config.cluster_id, self.config.node_id);
         let me = Identity { cluster, node, store, epoch: LogIndex(0), incarnation: 0 };
-        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
+        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::OLDEST);
         let registry = PeerRegistry::new(me, KnownStores::default(), level)
             .with_members(Arc::clone(self.members), String::new());
         registry.set_removal_scope(RemovalScope::Id);
@@ -340,9 +340,7 @@ async fn probe(prober: Prober<'_>, node: NodeId, address: &str, directory: Direc
             Err(status) if status.code() != Code::Unimplemented => {
                 Reply::Unreachable(failure::describe(&status))
             }
-            // An older build, which listens only while it has a store.
-            Err(_) if is_empty => interpret_handshake(node, prober.handshake(node, address).await),
-            Err(_) => Reply::NoRecord,
+            Err(_) => Reply::Unusable("it runs an older build"),
         }
     };
     let reply = tokio::time::timeout(limit, reply).await;
@@ -378,20 +376,6 @@ fn interpret(registry: &PeerRegistry, peer: NodeId, response: &wire::ProbeRespon
     }
 }
 
-/// Older builds give the reason of a refusal as text only.
-fn interpret_handshake(peer: NodeId, handshake: Result<(), tonic::Status>) -> Reply {
-    match handshake {
-        Ok(()) => Reply::NoRecord,
-        Err(status) if status.message().contains("it is known with store") => {
-            Reply::Excludes(Exclusion::Replaced { peer })
-        }
-        Err(status) if status.message().contains("is not among the nodes") => {
-            Reply::Excludes(Exclusion::NotMember { peer })
-        }
-        Err(_) => Reply::Unusable("it runs an older build and has not accepted this node"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -403,7 +387,7 @@ mod tests {
         let id = |number| StoreId(uuid::Uuid::from_u128(number));
         let cluster = flotilla_types::ClusterId(uuid::Uuid::nil());
         let me = Identity { cluster, node: NodeId(2), store: id(7), epoch: LogIndex(40), incarnation: 1 };
-        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
+        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::OLDEST);
         let registry = PeerRegistry::new(me, KnownStores::default(), level);
         registry.meet(peer, KnownStore { id: id(1), epoch: LogIndex(20) }).unwrap();
         let excludes = || Reply::Excludes(Exclusion::Replaced { peer });
@@ -434,18 +418,5 @@ mod tests {
             };
             assert_eq!(interpret(&registry, peer, &response, false), expected, "{theirs:?} {ours:?}");
         }
-    }
-
-    #[test]
-    fn refusals_of_older_builds_are_recognized() {
-        let peer = NodeId(1);
-        let refused = |text| interpret_handshake(peer, Err(tonic::Status::failed_precondition(text)));
-        let replaced =
-            "node 2 comes with store a, it is known with store b: a lost disk comes back under a new node id";
-        assert_eq!(refused(replaced), Reply::Excludes(Exclusion::Replaced { peer }));
-        let unknown = "node 4 is not among the nodes of this cluster";
-        assert_eq!(refused(unknown), Reply::Excludes(Exclusion::NotMember { peer }));
-        assert!(matches!(refused("this node is still starting"), Reply::Unusable(_)));
-        assert_eq!(interpret_handshake(peer, Ok(())), Reply::NoRecord);
     }
 }

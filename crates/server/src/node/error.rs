@@ -29,6 +29,20 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error("{0}")]
     Store(#[from] flotilla_broker::store::OpenError),
+    /// The data directory needs a migration that would cut this node off from a running peer.
+    #[error(
+        "the data directory has format {format} and must be migrated, but node {peer} runs an earlier release ({why}); \
+         the directory is unchanged. Either upgrade all nodes to 0.4.0 and run `flotilla cluster upgrade finalize` first, \
+         or stop all nodes before you start this release"
+    )]
+    OldPeer {
+        /// The format in the identity file.
+        format: u32,
+        /// The first such peer.
+        peer: flotilla_types::NodeId,
+        /// Why it does not accept this node.
+        why: String,
+    },
     /// Raft did not start.
     #[error("{0}")]
     Raft(#[from] flotilla_raft::Error),

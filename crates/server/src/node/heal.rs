@@ -240,7 +240,7 @@ impl Healer {
             Response::Registered(registered) => registered,
             Response::Outdated => return Err(Failure::Outdated),
             Response::Blocked(blocker) => {
-                return Err(Failure::Blocked(blocker.describe(self.expected.node)));
+                return Err(Failure::Blocked(blocker.describe()));
             }
         };
         if let Some(peer) = registered.disputed_by.filter(|_| last_batch > 0) {

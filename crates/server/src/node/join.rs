@@ -92,7 +92,7 @@ pub(super) async fn prepare(
             format!("{} has no readable identity: set node_id and cluster_id", config.data_dir.display())
         }));
     }
-    // The file of the members is damaged, or the cluster is below the feature level that has one.
+    // The file of the members is damaged, or an early release did not write it.
     if !is_empty && context.peers().is_empty() && members.is_empty() {
         let discovered = discover(&config.join, &config.peer, context.tls.as_ref()).await;
         context.members.write().merge(&discovered.members_of(config.cluster_id));

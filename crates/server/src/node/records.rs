@@ -6,7 +6,7 @@ use crate::metrics::Metrics;
 use crate::peer::PeerTransport;
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::Broker;
-use flotilla_types::{FeatureLevel, NodeId, ShardId};
+use flotilla_types::{NodeId, ShardId};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -77,10 +77,10 @@ pub(super) async fn run(
     }
 }
 
-/// The members, if they must be saved. Below feature level 4 they are not, so that an upgrade can be rolled back.
+/// The members, if they must be saved.
 fn changed_members(registry: &PeerRegistry, saved: &Members) -> Option<Members> {
     let members = registry.members().read();
-    (registry.levels().current() >= FeatureLevel::NODES && *members != *saved).then(|| members.clone())
+    (*members != *saved).then(|| members.clone())
 }
 
 /// The stores that the controller has registered for other nodes, where they supersede this node's records.

@@ -13,7 +13,7 @@ use super::restore::directory::{end_standby, prepare_start, warn_of_retired};
 use super::services::{self, AuthSources};
 use super::startup::Startup;
 use super::storage::{self, Storage};
-use super::{advertised, heal, join, records, scrub, watch};
+use super::{advertised, heal, join, migration, records, scrub, watch};
 use crate::config::{Anonymous, AuthMode, Config, InitialNode};
 use crate::http::Readiness;
 use crate::peer::PeerTransport;
@@ -60,6 +60,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     let storage = loop {
         let own = own_spec(&context.config, &addresses);
         startup = join::prepare(&mut context, &peers.discovery, &clients, own, startup).await?;
+        migration::check_peers(&context, &startup.expected(&context.config)).await?;
         let admission = Admission::new(&context, &peers.discovery, &clients);
         match storage::open(&context, &admission, startup).await? {
             // An initial node has found that the cluster exists without it.

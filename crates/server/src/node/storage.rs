@@ -43,7 +43,7 @@ pub(super) async fn open(
             match admission.before_refusing(expected.reserved_store_id()).await {
                 PeerKnowledge::Nothing => Err(error),
                 PeerKnowledge::Excluded(quarantine) => Ok(Err(quarantine)),
-                // It could not heal, because a new cluster has no feature level until all initial nodes have connected.
+                // The cluster already counts the reserved store among its founders.
                 PeerKnowledge::Founder => open_or_create(context, admission, Startup::InitAll).await,
             }
         }
@@ -161,7 +161,7 @@ pub(super) fn peer_registry(
         incarnation: context.random.bits(),
     };
     let Ok(OpenStore { store, .. }) = storage else {
-        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
+        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::OLDEST);
         return Ok(PeerRegistry::new(me, KnownStores::default(), level).with_members(members, address));
     };
     let registry =

@@ -12,7 +12,7 @@ use flotilla_proto::peer::v1::discovery_server::Discovery;
 use flotilla_proto::peer::v1::peer_client::PeerClient;
 use flotilla_proto::v1;
 use flotilla_tls::{NodeTls, probe};
-use flotilla_types::{ClusterId, NodeId, StoreId};
+use flotilla_types::{ClusterId, LevelRange, NodeId, StoreId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::RwLock;
@@ -147,7 +147,11 @@ impl Discovery for DiscoveryService {
     ) -> Result<Response<wire::ProbeResponse>, Status> {
         let request = request.into_inner();
         let (state, reason) = self.state_for(&request.cluster_id, request.target_node_id)?;
-        let mut response = wire::ProbeResponse { reason, ..wire::ProbeResponse::default() };
+        let mut response = wire::ProbeResponse {
+            reason,
+            min_level: LevelRange::SUPPORTED.min.get(),
+            ..wire::ProbeResponse::default()
+        };
         if let NodeState::Starting(transport) | NodeState::Serving(transport, _) = &state {
             response.store_id = transport.registry().me().store.to_string();
             response.store_epoch = transport.registry().me().epoch.get();
@@ -244,7 +248,7 @@ pub(crate) struct Prober<'a> {
 }
 
 impl Prober<'_> {
-    /// Fails with `UNIMPLEMENTED` at a node of an older build.
+    /// Fails with `UNIMPLEMENTED` at a node from before release 0.1.0.
     pub(crate) async fn probe(
         self,
         node: NodeId,
@@ -259,10 +263,11 @@ impl Prober<'_> {
         Ok(DiscoveryClient::new(self.connect(address).await?).max_decoding_message_size(PACKET_MAX_BYTES))
     }
 
-    /// Sends a hello with an empty call, which is the only way to learn whether an older build accepts this store.
+    /// Sends a hello that reports no level of its own, so that the node accepts it only if this build supports the node's level.
     pub(crate) async fn handshake(self, node: NodeId, address: &str) -> Result<(), Status> {
-        let hello = Some(self.registry.hello(node, wire::Lane::Control));
-        let request = wire::ForwardRequest { hello, ..wire::ForwardRequest::default() };
+        let mut hello = self.registry.hello(node, wire::Lane::Control);
+        hello.levels = hello.levels.map(|levels| wire::FeatureLevels { current: 0, ..levels });
+        let request = wire::ForwardRequest { hello: Some(hello), ..wire::ForwardRequest::default() };
         let mut client = PeerClient::new(self.connect(address).await?);
         client.forward(request).await.map(drop)
     }
@@ -313,7 +318,6 @@ impl PeerTransport {
         tokio::time::timeout(HEALTH_WAIT, first).await.ok()?
     }
 
-    /// Probes `node`. Fails with `UNIMPLEMENTED` if it runs an older build.
     pub(crate) async fn probe(&self, node: NodeId, health: bool) -> Result<wire::ProbeResponse, Status> {
         let request = &probe_request(self.registry(), node, health);
         self.call_discovery(node, |mut client| async move { client.probe(request.clone()).await }).await
@@ -341,7 +345,7 @@ impl PeerTransport {
     }
 
     /// Allows `node`, which may be this node, to heal. Fails with `NOT_FOUND` if it is unknown, `UNAVAILABLE` if it is
-    /// not running, `FAILED_PRECONDITION` if it is not waiting to heal, and `UNIMPLEMENTED` if it runs an older build.
+    /// not running, and `FAILED_PRECONDITION` if it is not waiting to heal.
     /// After `DEADLINE_EXCEEDED` the outcome is unknown.
     pub(crate) async fn request_heal(&self, node: NodeId) -> Result<(), Status> {
         let me = self.registry().me();
@@ -356,9 +360,6 @@ impl PeerTransport {
         let Err(status) = result else { return Ok(()) };
         Err(match status.code() {
             Code::NotFound | Code::FailedPrecondition => status,
-            Code::Unimplemented => {
-                Status::unimplemented(format!("node {node} runs an older build that cannot heal: upgrade it"))
-            }
             _ => Status::unavailable(format!(
                 "node {node} is not running or is unreachable: {}",
                 status.message()

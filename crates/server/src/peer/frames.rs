@@ -67,7 +67,7 @@ mod tests {
             generation: 0,
             call: 3,
             kind: 1,
-            level: 0,
+            level: FeatureLevel::OLDEST.get(),
             header,
             payloads,
             traces: Vec::new(),
@@ -95,14 +95,14 @@ mod tests {
             call: 3,
             kind: 1,
             lane: Lane::Data,
-            level: FeatureLevel(2),
+            level: FeatureLevel::LATEST,
             header,
             payloads,
             traces,
         };
         let mut wire = to_wire(frame.clone());
         assert_eq!(from_wire(wire.clone(), Lane::Data), Some(frame.clone()));
-        // As an older node sends it, and as no node should.
+        // Invalid ids, and then no traces.
         wire.traces.push(wire::EntryTrace { index: 1, trace_id_high: 0, trace_id_low: 0, span_id: 4 });
         wire.traces.push(wire::EntryTrace { index: 1, trace_id_high: 4, trace_id_low: 0, span_id: 0 });
         assert_eq!(from_wire(wire.clone(), Lane::Data), Some(frame.clone()));

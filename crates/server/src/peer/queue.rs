@@ -141,7 +141,7 @@ mod tests {
             call,
             kind: 1,
             lane: Lane::Data,
-            level: flotilla_types::FeatureLevel::BASE,
+            level: flotilla_types::FeatureLevel::OLDEST,
             header: Bytes::new(),
             payloads,
             traces: Vec::new(),

@@ -36,17 +36,12 @@ pub(super) async fn register(
         replaced_batch: request.replaced_batch,
     };
     let result = run_on(runtime, async move { broker.register_store(request).await }).await?;
-    let refusal = |outcome: wire::RegisterOutcome| wire::RegisterResponse {
-        outcome: outcome.into(),
-        ..Default::default()
-    };
     match result.map_err(|error| error.describe()) {
         Ok(Some(registration)) => Ok(registered(transport, node, registration)),
-        Ok(None) => Ok(refusal(wire::RegisterOutcome::Outdated)),
-        // As a status, this would look like a build without the call.
-        Err(failure) if failure.reason == Reason::UnsupportedVersion => {
-            Ok(refusal(wire::RegisterOutcome::LevelTooLow))
-        }
+        Ok(None) => Ok(wire::RegisterResponse {
+            outcome: wire::RegisterOutcome::Outdated.into(),
+            ..Default::default()
+        }),
         Err(failure) => Err(status(failure)),
     }
 }
@@ -72,9 +67,6 @@ pub(super) async fn join(
             (wire::JoinOutcome::Registered, node, Some(registered(transport, node, registration)))
         }
         Ok(Joined::Member(node)) => (wire::JoinOutcome::Member, node, None),
-        Err(failure) if failure.reason == Reason::UnsupportedVersion => {
-            (wire::JoinOutcome::LevelTooLow, NodeId(0), None)
-        }
         Err(failure) => return Err(status(failure)),
     };
     let membership = Some(transport.registry().members().read().to_wire());

@@ -73,7 +73,7 @@ fn end_with(node: u32, cluster: u128, settings: Settings) -> End {
 }
 
 fn end_over(node: u32, cluster: u128, settings: Settings, tls: Option<Arc<NodeTls>>) -> End {
-    end_at(node, cluster, settings, tls, NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE))
+    end_at(node, cluster, settings, tls, NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::OLDEST))
 }
 
 fn end_at(
@@ -150,7 +150,7 @@ fn frame(call: u64, lane: Lane, bytes: usize) -> Frame {
         call,
         kind: 3,
         lane,
-        level: FeatureLevel::BASE,
+        level: FeatureLevel::OLDEST,
         header: Bytes::from_static(b"head"),
         payloads,
         traces: Vec::new(),

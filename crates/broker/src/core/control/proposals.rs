@@ -4,6 +4,7 @@ use super::{Error, Version};
 use crate::core::Core;
 use crate::core::reserve::Table;
 use crate::forward::RequestError;
+use crate::migration::is_migrated;
 use flotilla_machine::controller::{Command, Controller, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{Proposal, ProposeError, Shard};
@@ -12,10 +13,18 @@ use flotilla_types::{Failure, LogIndex, Reason, ShardId};
 use std::sync::Arc;
 
 impl Core {
-    /// Proposes to the controller, which must be led here.
+    /// Proposes to the controller, which must be led here, and migrated.
     pub(crate) async fn command(&self, command: Command) -> Result<Outcome, Error> {
         let controller = self.controller()?;
-        match self.outcome(&controller, Entry::Controller(command)).await? {
+        if !read_state(&controller, is_migrated)? {
+            return Err(Error::ControllerAway("it has not set its feature level yet".to_owned()));
+        }
+        self.propose_to(&controller, command).await
+    }
+
+    /// Like [`Core::command`], for the commands that precede all others.
+    pub(crate) async fn propose_to(&self, controller: &Shard, command: Command) -> Result<Outcome, Error> {
+        match self.outcome(controller, Entry::Controller(command)).await? {
             Applied::Controller(Outcome::Refused(refusal)) => Err(refused(refusal)),
             Applied::Controller(outcome) => Ok(outcome),
             _ => Err(Error::unexpected("a controller command")),

@@ -84,7 +84,7 @@ impl Features {
 
     /// The highest level that all nodes support; `None` unless all are connected.
     pub(super) fn common_level(&self) -> Option<FeatureLevel> {
-        let is_complete = self.nodes.iter().all(|node| node.supports(FeatureLevel::BASE));
+        let is_complete = self.nodes.iter().all(|node| node.supports(FeatureLevel::OLDEST));
         self.online_levels().min().filter(|_| is_complete)
     }
 

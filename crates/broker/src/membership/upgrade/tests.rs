@@ -6,9 +6,9 @@ use crate::testing::{Cluster, context};
 use flotilla_types::{LevelRange, NodeSupport, Reason};
 use tokio::time::sleep;
 
-const OLD: LevelRange = LevelRange::BASE;
+const OLD: LevelRange = LevelRange::up_to(OLDEST);
 const NEW: LevelRange = LevelRange::SUPPORTED;
-const BASE: FeatureLevel = FeatureLevel::BASE;
+const OLDEST: FeatureLevel = FeatureLevel::OLDEST;
 const LATEST: FeatureLevel = FeatureLevel::LATEST;
 const DELAY: Duration = Duration::from_secs(20);
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -71,7 +71,7 @@ fn finalize(without: &[NodeId]) -> FeatureUpdate {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_cluster_starts_at_the_highest_level_that_all_nodes_support() {
-    for (third, expected) in [(NEW, LATEST), (OLD, BASE)] {
+    for (third, expected) in [(NEW, LATEST), (OLD, OLDEST)] {
         let cluster = start(&[Some(NEW), Some(NEW), Some(third)]).await;
         assert_eq!(levels(&cluster), [expected; 3]);
     }
@@ -99,9 +99,9 @@ async fn the_level_rises_after_the_delay_whichever_node_leads_and_whatever_the_w
     NODES.iter().for_each(|node| cluster.clock(*node).advance(Duration::from_secs(30 * 86_400)));
     sleep(DELAY / 2).await;
     let scheduled = status(&cluster, NODES[0]).await;
-    assert_eq!((scheduled.state(), scheduled.level), (UpgradeState::Scheduled, BASE));
+    assert_eq!((scheduled.state(), scheduled.level), (UpgradeState::Scheduled, OLDEST));
     assert!(
-        scheduled.detail().starts_with(&format!("feature level 0, rises to {LATEST} in ")),
+        scheduled.detail().starts_with(&format!("feature level {OLDEST}, rises to {LATEST} in ")),
         "{}",
         scheduled.detail()
     );
@@ -128,25 +128,24 @@ async fn a_rollback_or_an_offline_node_restarts_the_delay() {
         assert_eq!(status(&cluster, NODES[0]).await.state(), UpgradeState::Waiting);
         cluster.restart(NODES[2], NEW).await;
         sleep(DELAY * 3 / 4).await;
-        assert_eq!(levels(&cluster), [BASE; 3]);
+        assert_eq!(levels(&cluster), [OLDEST; 3]);
         cluster.until("the new level", |cluster| levels(cluster) == [LATEST; 3]).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hold_works_under_an_old_leader_and_lasts_until_finalize() {
+async fn a_hold_survives_restarts_and_lasts_until_finalize() {
     let mut cluster = upgraded(&NODES[..1]).await;
     move_controller(&cluster, NODES[2]).await;
     let held = update(&cluster, NODES[0], FeatureUpdate::Hold).await.unwrap();
     assert_eq!(held.state(), UpgradeState::Held);
-    assert_eq!(controller_leader(&cluster).await, NODES[0]);
 
     for node in NODES {
         cluster.restart(node, NEW).await;
         controller_leader(&cluster).await;
     }
     sleep(DELAY * 2).await;
-    assert_eq!(levels(&cluster), [BASE; 3]);
+    assert_eq!(levels(&cluster), [OLDEST; 3]);
     assert_eq!(cluster.broker(NODES[1]).metrics().feature_level_held.get(), 1);
 
     move_controller(&cluster, NODES[0]).await;
@@ -175,7 +174,7 @@ async fn a_deposed_leader_does_not_overrule_a_hold() {
         .await;
     update(&cluster, NODES[0], FeatureUpdate::Hold).await.unwrap();
     sleep(DELAY * 2).await;
-    assert_eq!(levels(&cluster), [BASE; 3]);
+    assert_eq!(levels(&cluster), [OLDEST; 3]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -187,16 +186,17 @@ async fn refusals_name_the_old_node() {
         assert_eq!(failure.reason, Reason::UnsupportedVersion);
         assert_eq!(
             failure.message,
-            "cannot raise the feature level to 1: node 3 supports only level 0; upgrade every running node first"
+            format!(
+                "cannot raise the feature level to {LATEST}: node 3 supports only level {OLDEST}; upgrade every running node first"
+            )
         );
     }
-    assert_eq!(controller_leader(&cluster).await, NODES[2], "a refused request moves nothing");
     let unknown = update(&cluster, NODES[0], finalize(&[NodeId(9)])).await.unwrap_err();
     assert_eq!(unknown.to_string(), "node 9 does not exist");
 
     let refused = cluster.broker(NODES[0]).core.require_level(LATEST).unwrap_err();
-    assert!(refused.message.contains("node 3 supports only level 0"), "{refused}");
-    assert_eq!(cluster.broker(NODES[0]).core.require_level(BASE), Ok(()));
+    assert!(refused.message.contains(&format!("node 3 supports only level {OLDEST}")), "{refused}");
+    assert_eq!(cluster.broker(NODES[0]).core.require_level(OLDEST), Ok(()));
     sleep(DELAY / 4).await;
     let health = cluster.broker(NODES[0]).health(&context()).await.unwrap();
     assert_eq!(health.status, Status::Healthy, "a rolling upgrade waits for this: {health:?}");
@@ -216,7 +216,7 @@ async fn an_excluded_node_returns_only_with_a_newer_build() {
     let applied = |cluster: &Cluster| cluster.broker(NODES[2]).routes().version;
     let before = applied(&cluster);
     sleep(DELAY / 2).await;
-    assert_eq!((levels(&cluster), applied(&cluster)), (vec![LATEST, LATEST, BASE], before));
+    assert_eq!((levels(&cluster), applied(&cluster)), (vec![LATEST, LATEST, OLDEST], before));
     let health = cluster.broker(NODES[0]).health(&context()).await.unwrap();
     let check = health.checks.iter().find(|check| check.name == "upgrade").unwrap();
     assert_eq!(check.status, Status::Degraded);
@@ -231,10 +231,10 @@ async fn an_excluded_node_returns_only_with_a_newer_build() {
 #[test]
 fn a_new_cluster_counts_a_node_that_has_stopped_after_its_handshake() {
     // The last handshake of node 3, which is offline, and the level of the new cluster.
-    for (third, expected) in [(None, LATEST), (Some(NEW), LATEST), (Some(OLD), BASE)] {
+    for (third, expected) in [(None, LATEST), (Some(NEW), LATEST), (Some(OLD), OLDEST)] {
         let mut nodes = NODES.map(|node| NodeSupport { node, levels: Some(NEW), online: true });
         nodes[2] = NodeSupport { node: NODES[2], levels: third, online: false };
-        let features = Features { level: BASE, held: false, finalize_in: None, nodes: nodes.to_vec() };
+        let features = Features { level: OLDEST, held: false, finalize_in: None, nodes: nodes.to_vec() };
         assert_eq!(features.initial_level(), expected, "{third:?}");
         assert_eq!(features.common_level(), None, "an upgrade still waits for the node");
     }
@@ -242,7 +242,7 @@ fn a_new_cluster_counts_a_node_that_has_stopped_after_its_handshake() {
 
 #[test]
 fn finalize_selects_the_highest_level_of_all_counted_nodes() {
-    // The highest level of each node, negative if it is offline; the excluded nodes; the result at level 1.
+    // The number of levels that each node supports, negative if it is offline; the excluded nodes; the result, from 1.
     let cases: [([i32; 3], &[NodeId], Option<u32>); 8] = [
         ([1, 1, 1], &[], Some(1)),
         ([1, 1, -1], &[], Some(1)),
@@ -253,18 +253,14 @@ fn finalize_selects_the_highest_level_of_all_counted_nodes() {
         ([3, 3, -1], &NODES[2..], Some(3)),
         ([2, -2, -2], &NODES[2..], None),
     ];
+    let nth = |count: u32| FeatureLevel(OLDEST.get() + count - 1);
     for (highest, without, expected) in cases {
         let nodes = NODES.into_iter().zip(highest).map(|(node, max)| NodeSupport {
             node,
-            levels: Some(LevelRange::up_to(FeatureLevel(max.unsigned_abs()))),
+            levels: Some(LevelRange::up_to(nth(max.unsigned_abs()))),
             online: max > 0,
         });
-        let features =
-            Features { level: FeatureLevel(1), held: false, finalize_in: None, nodes: nodes.collect() };
-        assert_eq!(
-            features.finalize_level(without).ok(),
-            expected.map(FeatureLevel),
-            "{highest:?} {without:?}"
-        );
+        let features = Features { level: OLDEST, held: false, finalize_in: None, nodes: nodes.collect() };
+        assert_eq!(features.finalize_level(without).ok(), expected.map(nth), "{highest:?} {without:?}");
     }
 }

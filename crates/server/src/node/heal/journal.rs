@@ -11,7 +11,7 @@ use crate::node::error::StartError;
 use flotilla_broker::Registration;
 use flotilla_broker::store::aside::Replaceable;
 use flotilla_broker::store::{Expected, OpenError};
-use flotilla_types::{ClusterId, FeatureLevel, NodeId, StoreId, TimestampMs};
+use flotilla_types::{ClusterId, NodeId, StoreId, TimestampMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -87,9 +87,7 @@ impl Journal {
         KnownStores::create(&data_dir.join("peers"), &stores)?;
         let batches = self.peers.iter().map(|(node, (_, synced))| (*node, *synced)).collect();
         KnownBatches::create(data_dir, &batches)?;
-        if self.registration.level >= FeatureLevel::NODES {
-            self.members.save(data_dir, self.cluster, self.node)?;
-        }
+        self.members.save(data_dir, self.cluster, self.node)?;
         if self.had_store && !self.was_removed {
             cooldown::start(data_dir)?;
         }
@@ -155,7 +153,7 @@ mod tests {
             registration: Registration {
                 epoch: LogIndex(40),
                 controller_generation: Generation(1),
-                level: FeatureLevel::NODES,
+                level: flotilla_types::FeatureLevel::OLDEST,
             },
             time: 5,
             had_store,
@@ -193,15 +191,6 @@ mod tests {
             assert!(cooldown::is_active(data_dir) && !data_dir.join("quarantine").exists(), "{step}");
             assert!(expected.has_only_own_files(), "{step}");
         }
-    }
-
-    #[test]
-    fn the_members_are_not_saved_below_their_feature_level() {
-        let home = tempfile::tempdir().unwrap();
-        let (expected, mut journal) = prepare(home.path(), true);
-        journal.registration.level = FeatureLevel::GENERATIONS;
-        journal.save(home.path()).unwrap();
-        assert!(resume(&expected).unwrap() && !home.path().join("members").exists());
     }
 
     #[test]

@@ -38,36 +38,24 @@ pub(in crate::node) struct Registered {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Blocker {
     NoMajority,
-    OlderBuild(NodeId),
-    LevelTooLow,
     Refused(String),
 }
 
 impl Blocker {
-    fn of(peer: NodeId, status: &Status) -> Self {
+    fn of(status: &Status) -> Self {
         match status.code() {
-            Code::Unimplemented => Self::OlderBuild(peer),
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => Self::NoMajority,
             _ => Self::Refused(status.message().to_owned()),
         }
     }
 
-    /// The blocker and its remedy. `node` is the node that heals.
-    pub fn describe(&self, node: NodeId) -> String {
-        let finalize = format!("run `flotilla cluster upgrade finalize --without {node}`");
+    /// The blocker and its remedy.
+    pub fn describe(&self) -> String {
         let restore = "stop this node and mount or put back its original data directory";
         match self {
             Self::NoMajority => format!(
                 "waiting to heal: the controller has no majority without this node; start the other nodes, or \
                  {restore}; if a majority has lost its data, the last resort is `flotilla cluster recover`"
-            ),
-            Self::OlderBuild(peer) => format!(
-                "waiting to heal: node {peer} runs an older build; upgrade the other nodes and {finalize}, or {restore}"
-            ),
-            Self::LevelTooLow => format!(
-                "waiting to heal: the cluster is below feature level {}; upgrade the other nodes and {finalize}, or \
-                 {restore}",
-                FeatureLevel::GENERATIONS
             ),
             Self::Refused(why) => format!("waiting to heal: {why}"),
         }
@@ -82,19 +70,12 @@ pub(super) async fn register(transport: &PeerTransport, store: StoreId, last_bat
         probes.push(call(peer, transport.shared.settings.connect_timeout, transport.probe(peer, false)));
     }
     for (peer, result) in futures::future::join_all(probes).await {
-        match result {
-            Ok(response) => {
-                let theirs = Members::from_wire(response.membership.as_ref());
-                transport.update_members(|members| members.merge(&theirs));
-                own.extend(response.caller.as_ref().and_then(parse).map(|record| (peer, record)));
-                if response.state() == wire::NodeState::Serving {
-                    serving.push(peer);
-                }
-            }
-            Err(status) if status.code() == Code::Unimplemented => {
-                blocker = blocker.max(Blocker::OlderBuild(peer));
-            }
-            Err(_) => {}
+        let Ok(response) = result else { continue };
+        let theirs = Members::from_wire(response.membership.as_ref());
+        transport.update_members(|members| members.merge(&theirs));
+        own.extend(response.caller.as_ref().and_then(parse).map(|record| (peer, record)));
+        if response.state() == wire::NodeState::Serving {
+            serving.push(peer);
         }
     }
     // A peer that has not applied the removal yet would forward the request.
@@ -109,12 +90,11 @@ pub(super) async fn register(transport: &PeerTransport, store: StoreId, last_bat
                     return Response::Registered(accept(&response, store, &own));
                 }
                 wire::RegisterOutcome::Outdated if last_batch > 0 => return Response::Outdated,
-                wire::RegisterOutcome::LevelTooLow => Blocker::LevelTooLow,
                 wire::RegisterOutcome::Outdated | wire::RegisterOutcome::Unspecified => {
                     Blocker::Refused(format!("node {peer} returned an unexpected response"))
                 }
             },
-            Err(status) => Blocker::of(peer, &status),
+            Err(status) => Blocker::of(&status),
         };
         blocker = blocker.max(found);
     }
@@ -206,16 +186,13 @@ mod tests {
 
     #[test]
     fn each_blocker_names_its_remedy() {
-        let of = |status: Status| Blocker::of(NodeId(1), &status);
-        let finalize = "`flotilla cluster upgrade finalize --without 2`";
+        let of = |status: Status| Blocker::of(&status);
         for (blocker, parts) in [
             (of(Status::unavailable("no leader")), ["has no majority", "put back its original"]),
             (Blocker::NoMajority, ["start the other nodes", "the last resort is `flotilla cluster recover`"]),
-            (of(Status::unimplemented("")), ["node 1 runs an older build", finalize]),
-            (Blocker::LevelTooLow, ["below feature level 3", finalize]),
             (of(Status::already_exists("stop that process")), ["waiting to heal", "stop that process"]),
         ] {
-            let text = blocker.describe(NodeId(2));
+            let text = blocker.describe();
             assert!(parts.iter().all(|part| text.contains(part)), "{text}");
         }
     }

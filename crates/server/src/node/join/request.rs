@@ -9,7 +9,7 @@ use flotilla_broker::NodeSpec;
 use flotilla_proto::peer::v1 as wire;
 use flotilla_tls::NodeTls;
 use flotilla_types::endpoint::is_loopback;
-use flotilla_types::{ClusterId, FeatureLevel, LevelRange, NodeId, StoreId};
+use flotilla_types::{ClusterId, LevelRange, NodeId, StoreId};
 use std::sync::Arc;
 use tonic::Code;
 
@@ -113,15 +113,6 @@ impl Joiner {
                 Response::Registered(node, registered)
             }
             (wire::JoinOutcome::Member, _) => Response::Member { node, peer },
-            // A member can heal at a lower level.
-            (wire::JoinOutcome::LevelTooLow, _) if members.address_of(self.own.id).is_some() => {
-                Response::Member { node: self.own.id, peer }
-            }
-            (wire::JoinOutcome::LevelTooLow, _) => Response::Blocked(format!(
-                "the cluster is below feature level {}; upgrade and start all nodes, then run \
-                 `flotilla cluster upgrade finalize`, with `--without NODE` for a node that stays offline",
-                FeatureLevel::NODES
-            )),
             _ => Response::Blocked(format!("node {peer} returned an unexpected response")),
         }
     }
@@ -161,8 +152,7 @@ fn select_cluster(configured: ClusterId, discovered: &Discovered) -> Result<Opti
 fn describe_wait(discovered: &Discovered) -> String {
     if let Some(address) = discovered.older_build() {
         return format!(
-            "{address} runs an older build or another gRPC service; upgrade all nodes and run \
-             `flotilla cluster upgrade finalize`, or correct `join`"
+            "{address} runs an older build or another gRPC service; upgrade all nodes, or correct `join`"
         );
     }
     let idle = discovered.seeds.iter().map(|seed| format!("{} (not serving)", seed.address));

@@ -5,9 +5,15 @@ use super::*;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rising_level_closes_the_connections_to_an_older_build() {
     const ONE: NodeId = NodeId(1);
-    let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
+    let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::OLDEST);
     let new = end_at(1, 1, settings(), None, Arc::clone(&level));
-    let old = end_at(2, 1, settings(), None, NodeLevel::in_memory(LevelRange::BASE, FeatureLevel::BASE));
+    let old = end_at(
+        2,
+        1,
+        settings(),
+        None,
+        NodeLevel::in_memory(LevelRange::up_to(FeatureLevel::OLDEST), FeatureLevel::OLDEST),
+    );
     let (new_listener, new_at) = listen("127.0.0.1:0").await;
     let (old_listener, old_at) = listen("127.0.0.1:0").await;
     new.transport.learn(TWO, &old_at.to_string());
@@ -17,7 +23,7 @@ async fn a_rising_level_closes_the_connections_to_an_older_build() {
     let _serving = (new.serve(new_listener), old.serve(old_listener));
     let states = || [new.transport.state(TWO), old.transport.state(ONE)];
     eventually("up", || states() == [PeerState::Up; 2]).await;
-    assert_eq!(new.transport.levels(TWO), Some(LevelRange::BASE));
+    assert_eq!(new.transport.levels(TWO), Some(LevelRange::up_to(FeatureLevel::OLDEST)));
     assert_eq!(old.transport.levels(ONE), Some(LevelRange::SUPPORTED));
 
     level.raise(FeatureLevel::LATEST).unwrap();

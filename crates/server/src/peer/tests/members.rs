@@ -11,7 +11,7 @@ async fn joined(epoch: u64, one_at: SocketAddr) -> (End, (Phases, tokio::task::J
     let mut two = end(2);
     let store = StoreId(Uuid::from_u128(epoch.into()));
     let me = Identity { store, epoch: LogIndex(epoch), ..*two.transport.registry().me() };
-    let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
+    let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::OLDEST);
     let registry = PeerRegistry::new(me, KnownStores::default(), level)
         .with_members(KnownMembers::default(), at.to_string());
     let (random, runtime) = (Arc::new(Seeded::new(7)), tokio::runtime::Handle::current());

@@ -6,7 +6,6 @@ use crate::node::tests::create;
 use flotilla_proto::v1;
 use flotilla_proto::v1::cluster_client::ClusterClient;
 use flotilla_testkit::until;
-use flotilla_types::FeatureLevel;
 
 const PAGE: &str = "/console/archive";
 
@@ -20,7 +19,6 @@ async fn a_restore_is_shown_until_it_is_finished() {
     })
     .await;
     let (mut browser, client) = (site.browser(), || ClusterClient::new(site.dev.channel.clone()));
-    browser.until(PAGE, |_| site.broker().has_level(FeatureLevel::V0_2)).await;
     create(&site.dev.channel, "orders", 2).await;
 
     let number = client().flush_archive(v1::FlushArchiveRequest {}).await.unwrap().into_inner().point;

@@ -3,7 +3,7 @@
 use super::browser::{Browser, Page, reload_until};
 use super::site::Site;
 use flotilla_broker::produce::NewRecord;
-use flotilla_types::{FeatureLevel, PartitionId, TopicName};
+use flotilla_types::{PartitionId, TopicName};
 
 const UPDATE: &str = "/console/topics/update?topic=orders";
 const TRIM_ALL: &str = "/console/topics/trim?topic=orders&before=end";
@@ -98,7 +98,6 @@ async fn an_update_keeps_concurrent_changes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_an_irreversible_update_needs_a_dry_run() {
     let (site, mut admin) = start().await;
-    admin.until(UPDATE, |_| site.broker().has_level(FeatureLevel::COMPACTION)).await;
     let state = || {
         let topic = site.broker().topic_route(&site.context(), &orders()).unwrap();
         (topic.config.clone(), topic.partitions.len())

@@ -8,7 +8,7 @@ use flotilla_broker::admin::Trim;
 use flotilla_broker::produce::KafkaSession;
 use flotilla_broker::testing::batch;
 use flotilla_broker::transactions::{Holder, InitProducer};
-use flotilla_types::{FeatureLevel, Offset, PartitionId, ProducerStamp, Sequence, TransactionalId};
+use flotilla_types::{Offset, PartitionId, ProducerStamp, Sequence, TransactionalId};
 use std::time::Duration;
 
 const LIST: &str = "/console/transactions";
@@ -99,7 +99,6 @@ async fn an_abort_says_that_it_fences_a_kafka_producer() {
     let site = Site::start().await;
     prepare_with_member(&site, "client").await;
     let (broker, context, mut admin) = (site.broker(), site.context(), site.admin().await);
-    admin.until(LIST, |_| broker.has_level(FeatureLevel::KAFKA_GROUPS)).await;
     let id = TransactionalId::new("copier").unwrap();
     let (producer, epoch) = broker.init_kafka_transactional(&context, &id, 900_000, None).await.unwrap();
     let (holder, session, partitions) =

@@ -9,7 +9,7 @@ use flotilla_broker::testing::{
 };
 use flotilla_testkit::until;
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{Compression, FeatureLevel, NodeId, Quota};
+use flotilla_types::{Compression, NodeId, Quota};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use std::any::Any;
@@ -33,7 +33,6 @@ pub(super) async fn run(table: &mut Table) {
     let mut cluster =
         Cluster::start(1, |config| (config.balancer.enabled, config.groups.coordinators) = (false, 1)).await;
     let broker = &Arc::clone(cluster.broker(NodeId(1)));
-    until("the feature level", async || broker.has_level(FeatureLevel::V0_3)).await;
     cluster.join(NodeId(2)).await;
     broker.current_routes().await.unwrap();
     for row in &[rows::all(), records::all()].concat() {
