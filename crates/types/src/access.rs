@@ -11,7 +11,6 @@ pub use names::{AclOperation, AclOperations};
 pub use permission::{Permission, Permissions};
 
 use crate::SubjectName;
-use crate::level::FeatureLevel;
 use crate::limits::NAME_MAX_LEN;
 use crate::name::{self, InvalidName};
 use std::fmt;
@@ -195,7 +194,7 @@ impl ResourceClass {
     }
 }
 
-/// The kinds of resource of feature level 0. Callers may match all variants, so only [`ResourceClass`] is extended.
+/// The kinds of resource except subjects. Callers may match all variants, so only [`ResourceClass`] is extended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceKind {
     /// The cluster as a whole: nodes, health, leaders, events, traces.
@@ -306,15 +305,6 @@ impl<'a> Resource<'a> {
     pub fn topic_name(&self) -> Option<&'a str> {
         (self.kind == ResourceClass::Topic && !self.is_prefix).then_some(self.name)
     }
-
-    /// The feature level from which all nodes accept the group id or transactional id in this resource.
-    pub fn id_level(&self) -> FeatureLevel {
-        match self.kind {
-            _ if self.is_prefix && matches!(self.name, "" | "." | "..") => FeatureLevel::BASE,
-            ResourceClass::Group | ResourceClass::TransactionalId => name::id_level(self.name, NAME_MAX_LEN),
-            _ => FeatureLevel::BASE,
-        }
-    }
 }
 
 /// Formats the resource as a pattern that matches it.
@@ -387,12 +377,6 @@ impl ResourcePattern {
         self.kind
     }
 
-    /// Like [`ResourcePattern::class`], but reports a subject as a named part of the cluster.
-    #[deprecated(note = "use `class`, which distinguishes subjects")]
-    pub fn kind(&self) -> ResourceKind {
-        ResourceKind::ALL.into_iter().find(|kind| kind.class() == self.kind).unwrap_or(ResourceKind::Cluster)
-    }
-
     /// The name, or a prefix and `*`; empty for the cluster.
     pub fn name(&self) -> &str {
         &self.name
@@ -402,11 +386,6 @@ impl ResourcePattern {
     pub fn resource(&self) -> Resource<'_> {
         let prefix = self.name.strip_suffix('*');
         Resource { kind: self.kind, name: prefix.unwrap_or(&self.name), is_prefix: prefix.is_some() }
-    }
-
-    /// The feature level that an ACL with this pattern requires.
-    pub fn level(&self) -> FeatureLevel {
-        if self.kind == ResourceClass::Subject { FeatureLevel::SCHEMAS } else { self.resource().id_level() }
     }
 
     /// Whether the pattern matches `resource`. A prefix matches only if every name with that prefix does.

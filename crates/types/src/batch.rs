@@ -137,22 +137,9 @@ impl BatchHeader {
         self
     }
 
-    /// Former name of [`BatchHeader::with_checksum`].
-    #[deprecated(note = "renamed to `with_checksum`")]
-    #[must_use]
-    pub fn seal(self, body: &[u8]) -> Self {
-        self.with_checksum(body)
-    }
-
     /// Whether `crc32c` matches this header and the body.
     pub fn verify(&self, body: &[u8]) -> bool {
         self.crc32c == self.checksum(body)
-    }
-
-    /// Former name of [`BatchHeader::verify`].
-    #[deprecated(note = "renamed to `verify`")]
-    pub fn is_sound(&self, body: &[u8]) -> bool {
-        self.verify(body)
     }
 
     /// Bytes of the encoded form.

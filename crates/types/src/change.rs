@@ -26,7 +26,7 @@ pub struct IndexRow {
     pub producer: Option<(ProducerId, ProducerEpoch)>,
     /// Part of a transaction.
     pub transactional: bool,
-    /// The highest record timestamp in the partition up to this batch. `None` in rows from before feature level 10.
+    /// The highest record timestamp in the partition up to this batch. `None` in rows from before the timestamp index.
     pub max_timestamp: Option<TimestampMs>,
 }
 
@@ -87,21 +87,5 @@ impl WriteSet {
     /// Whether nothing is written.
     pub fn is_empty(&self) -> bool {
         self.index.is_empty() && self.state.is_empty() && self.jobs.is_empty()
-    }
-}
-
-/// A [`WriteSet`] without the rows of parked jobs. Nodes no longer use it, but it is part of the released library.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ChangeSet {
-    /// New index rows, in offset order.
-    pub index: Vec<IndexRow>,
-    /// State rows, in the order they must be written.
-    pub state: Vec<StateWrite>,
-}
-
-impl ChangeSet {
-    /// Whether nothing is written.
-    pub fn is_empty(&self) -> bool {
-        self.index.is_empty() && self.state.is_empty()
     }
 }

@@ -293,12 +293,6 @@ impl Failure {
         self.outcome_unknown = true;
         self
     }
-
-    /// Former name of `outcome_unknown`.
-    #[deprecated(note = "renamed to `outcome_unknown`")]
-    pub fn indefinite(self) -> Self {
-        self.outcome_unknown()
-    }
 }
 
 impl std::fmt::Display for Failure {

@@ -6,9 +6,9 @@ use std::fmt;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Declares an id type. `$max` is its maximum length, and `$base_max` that below feature level 11.
+/// Declares an id type. `$max` is its maximum length.
 macro_rules! named {
-    ($(#[$doc:meta])* $name:ident, $max:expr, $base_max:expr) => {
+    ($(#[$doc:meta])* $name:ident, $max:expr) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
         #[serde(try_from = "String", into = "String")]
@@ -19,11 +19,6 @@ macro_rules! named {
             pub fn new(name: &str) -> Result<Self, InvalidName> {
                 name::check_id_within(name, $max)?;
                 Ok(Self(name.into()))
-            }
-
-            /// The feature level from which all nodes accept this id.
-            pub fn level(&self) -> $crate::level::FeatureLevel {
-                name::id_level(&self.0, $base_max)
             }
 
             /// The name.
@@ -63,15 +58,15 @@ pub(crate) use named;
 
 named! {
     /// A group's name, 1 to 1,024 bytes of UTF-8 without control characters.
-    GroupId, crate::limits::ID_MAX_LEN, crate::limits::NAME_MAX_LEN
+    GroupId, crate::limits::ID_MAX_LEN
 }
 named! {
     /// A member's name, which its client chooses once, commonly a UUID. It is like a group name of at most 249 bytes.
-    MemberId, crate::limits::MEMBER_ID_MAX_LEN, 128
+    MemberId, crate::limits::MEMBER_ID_MAX_LEN
 }
 named! {
     /// A static member's name, which survives restarts of its process. It is like a group name of at most 249 bytes.
-    InstanceId, crate::limits::NAME_MAX_LEN, crate::limits::NAME_MAX_LEN
+    InstanceId, crate::limits::NAME_MAX_LEN
 }
 
 number! {

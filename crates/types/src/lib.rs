@@ -71,7 +71,7 @@ pub mod transaction;
 
 pub use access::{Operation, Operations, Permission, Resource, ResourceClass, ResourceKind, ResourcePattern};
 pub use batch::{Batch, BatchFormat, BatchHeader, Compression, ProducerStamp};
-pub use change::{ChangeSet, IndexRow, JobWrite, StateWrite, WriteSet};
+pub use change::{IndexRow, JobWrite, StateWrite, WriteSet};
 pub use chunk::{Chunk, ChunkId};
 pub use error::{Action, Failure, LeaderHint, Reason};
 pub use group::{GroupEpoch, GroupId, InstanceId, MemberId};

@@ -4,18 +4,18 @@ use std::time::Duration;
 
 /// Maximum length of a topic name or an instance id, in bytes.
 pub const NAME_MAX_LEN: usize = 249;
-/// Maximum length of a group id or a transactional id, in bytes. Below feature level 17, it is [`NAME_MAX_LEN`].
+/// Maximum length of a group id or a transactional id, in bytes.
 pub const ID_MAX_LEN: usize = 1_024;
 /// The size of a record that every topic accepts: its key, value, headers and message id together, excluding encoding
-/// overhead. From feature level 15 on, a higher `max_batch_bytes` raises it.
+/// overhead. A higher `max_batch_bytes` raises it.
 pub const RECORD_MAX_BYTES: usize = 1 << 20;
-/// Maximum size of a batch that a producer accumulates, and the highest `max_batch_bytes` below feature level 15.
+/// Maximum size of a batch that a producer accumulates.
 pub const BATCH_MAX_BYTES: usize = 8 << 20;
 /// The highest `max_batch_bytes`, and thus the size of the largest record.
 pub const LARGE_RECORD_MAX_BYTES: usize = 64 << 20;
 /// Maximum size of any batch body, compressed or not.
 pub const BODY_MAX_BYTES: usize = largest_body(LARGE_RECORD_MAX_BYTES);
-/// Maximum uncompressed size of a record in a Kafka batch below feature level 15. With dead-letter headers, it still fits
+/// The largest uncompressed record in a Kafka batch that does not count as large. With dead-letter headers, it still fits
 /// in a batch.
 pub const KAFKA_RECORD_MAX_BYTES: usize = BATCH_MAX_BYTES - (64 << 10);
 /// Default batch size limit of a topic.
@@ -54,7 +54,7 @@ pub const PRODUCER_REMEMBERED_BATCHES: usize = 5;
 pub const PRODUCER_REPEAT_MAX: Duration = Duration::from_secs(4 * 60);
 /// Maximum number of headers in a record.
 pub const RECORD_MAX_HEADERS: usize = 1_000;
-/// Maximum number of headers in a record of a Kafka batch, from feature level 17 on.
+/// Maximum number of headers in a record of a Kafka batch.
 pub const KAFKA_RECORD_MAX_HEADERS: usize = 100_000;
 /// Maximum length of a group member's name, in bytes.
 pub const MEMBER_ID_MAX_LEN: usize = NAME_MAX_LEN;
@@ -73,7 +73,7 @@ pub const TRANSACTION_TIMEOUT_MIN_MS: u32 = 100;
 /// Maximum transaction timeout, in milliseconds. An open transaction blocks read-committed consumers for up
 /// to this long.
 pub const TRANSACTION_TIMEOUT_MAX_MS: u32 = 15 * 60 * 1_000;
-/// The highest value to which an operator can raise that limit, from feature level 15 on.
+/// The highest value to which an operator can raise that limit.
 pub const TRANSACTION_TIMEOUT_CEILING_MS: u32 = 24 * 3600 * 1_000;
 /// Default transaction timeout, in milliseconds.
 pub const TRANSACTION_TIMEOUT_DEFAULT_MS: u32 = 60_000;

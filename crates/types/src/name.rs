@@ -1,10 +1,8 @@
 //! The rules for names of topics, and for the ids of groups, members, instances and transactional producers.
 //!
 //! Ids exclude Unicode's line separators and bidirectional controls as well as control characters, so that no log or terminal
-//! needs to escape one. Nodes below feature level 11 cannot decode the wider ids, so authorization rejects them there before
-//! a request is forwarded, and a shard checks the ids of each command again.
+//! needs to escape one.
 
-use crate::level::FeatureLevel;
 use crate::{limits, text};
 use std::fmt;
 
@@ -73,15 +71,6 @@ pub(crate) fn check_id_within(id: &str, max: usize) -> Result<(), InvalidName> {
     }
 }
 
-/// The feature level that an id requires. Older nodes apply the rule for topic names, with the limit `base_max`.
-pub(crate) fn id_level(id: &str, base_max: usize) -> FeatureLevel {
-    match check_len(id, base_max) {
-        Ok(()) => FeatureLevel::BASE,
-        Err(_) if id.len() > limits::NAME_MAX_LEN => FeatureLevel::V0_4,
-        Err(_) => FeatureLevel::KAFKA_GROUPS,
-    }
-}
-
 /// Whether a topic name may contain the character.
 pub(crate) fn is_plain(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')
@@ -89,11 +78,7 @@ pub(crate) fn is_plain(c: char) -> bool {
 
 /// Checks a name by the rule for topic names.
 pub fn check(name: &str) -> Result<(), InvalidName> {
-    check_len(name, limits::NAME_MAX_LEN)
-}
-
-/// The same for names with their own limit, in bytes.
-fn check_len(name: &str, max: usize) -> Result<(), InvalidName> {
+    let max = limits::NAME_MAX_LEN;
     if name.is_empty() {
         return Err(InvalidName::Empty);
     }

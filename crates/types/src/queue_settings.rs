@@ -15,39 +15,39 @@ macro_rules! with_queue_settings {
     ($apply:ident) => {
         $apply! {
             /// Only the records that match this filter are delivered.
-            1, Filter, filter: String, FILTERS, "none", "a filter";
+            1, Filter, filter: String, OLDEST, "none", "a filter";
             /// The limit on the deliveries of the whole group.
-            2, MaxRate, max_rate: Rate, ROLLOUT, "unlimited", "a rate such as 50/s";
+            2, MaxRate, max_rate: Rate, OLDEST, "unlimited", "a rate such as 50/s";
             /// The share of the records that canary workers receive.
-            3, Canary, canary: Share, ROLLOUT, "none", "0% to 100%";
+            3, Canary, canary: Share, OLDEST, "none", "0% to 100%";
             /// The header that holds a record's priority.
-            4, PriorityBy, priority_by: Selector, V0_2, "none", "header:NAME";
+            4, PriorityBy, priority_by: Selector, OLDEST, "none", "header:NAME";
             /// The key or the header that identifies a record's tenant.
-            5, FairBy, fair_by: Selector, V0_2, "none", "key or header:NAME";
+            5, FairBy, fair_by: Selector, OLDEST, "none", "key or header:NAME";
             /// The limit on the leased records of one tenant in one partition.
-            6, MaxInFlightPerTenant, max_in_flight_per_tenant: u32, V0_2, "unlimited", "1 to 10000";
-            /// Below feature level 16, the time until which a share group skips records. Users cannot set it.
-            7, StartAfter, start_after: TimestampMs, V0_2, "none", "a time";
+            6, MaxInFlightPerTenant, max_in_flight_per_tenant: u32, OLDEST, "unlimited", "1 to 10000";
+            /// The time until which a share group that release 0.2.0 created skips records. Users cannot set it.
+            7, StartAfter, start_after: TimestampMs, OLDEST, "none", "a time";
             /// Whether retention by time waits for the group. If so, the group cannot read compacted topics.
-            8, HoldRetention, hold_retention: bool, V0_3, "true", "true or false";
+            8, HoldRetention, hold_retention: bool, OLDEST, "true", "true or false";
             /// Whether failed records are stored as dead letters. They always are if the policy names a topic for them.
-            9, DeadLetters, dead_letters: bool, V0_3, "true", "true or false";
+            9, DeadLetters, dead_letters: bool, OLDEST, "true", "true or false";
             /// Whether a share consumer that closes uses an attempt of each record that it has not acknowledged.
-            10, CloseUsesAttempt, close_uses_attempt: bool, V0_3, "false", "true or false";
+            10, CloseUsesAttempt, close_uses_attempt: bool, OLDEST, "false", "true or false";
             /// Whether a job is skipped if an earlier one with its key is waiting, delayed or retrying.
-            11, Unique, unique: bool, V0_4, "false", "true or false";
+            11, Unique, unique: bool, OLDEST, "false", "true or false";
             /// Whether failed jobs are retried regardless of `max_deliveries`.
-            12, UnlimitedAttempts, unlimited_attempts: bool, V0_4, "false", "true or false";
+            12, UnlimitedAttempts, unlimited_attempts: bool, OLDEST, "false", "true or false";
             /// The number of a job's releases that no backoff follows.
-            13, ImmediateReleases, immediate_releases: u32, V0_4, "3", "a number from 0";
+            13, ImmediateReleases, immediate_releases: u32, OLDEST, "3", "a number from 0";
             /// The number of a job's releases that use no attempt.
-            14, MaxReleases, max_releases: u32, V0_4, "20", "a number from 0";
+            14, MaxReleases, max_releases: u32, OLDEST, "20", "a number from 0";
             /// The number of crashes or expired leases after which a job is delivered alone. With 0, none ever is.
-            15, IsolateAfter, isolate_after: u32, V0_4, "3", "a number from 0";
+            15, IsolateAfter, isolate_after: u32, OLDEST, "3", "a number from 0";
             /// Whether a dead letter in the topic of the group's name is handled once the group has settled it.
-            16, OwnsDeadLetters, owns_dead_letters: bool, V0_4, "false", "true or false";
+            16, OwnsDeadLetters, owns_dead_letters: bool, OLDEST, "false", "true or false";
             /// The queue attributes that apply only to SQS requests.
-            17, Sqs, sqs: SqsAttributes, V0_4, "none", "SQS attributes such as DelaySeconds=5";
+            17, Sqs, sqs: SqsAttributes, OLDEST, "none", "SQS attributes such as DelaySeconds=5";
             /// Whether a worker has created the group, and no change has declared it since. Users cannot set it.
             18, Implicit, implicit: bool, V0_5, "false", "true or false";
         }

@@ -107,7 +107,7 @@ impl QuotaLimits {
         }
     }
 
-    /// The [`Quota`] that has the same effect on this entity. Without one, the limits require feature level 16.
+    /// The [`Quota`] that has the same effect on this entity, if there is one.
     pub fn as_quota(self, entity: &QuotaEntity) -> Option<Quota> {
         let quota = self.resolve(Self::default());
         (entity.client_id.is_empty() && Self::from(quota) == self).then_some(quota)

@@ -96,11 +96,6 @@ pub trait Visit<'a> {
         let _ = (index, field, ms);
     }
 
-    /// A record of a Kafka batch has more headers than a native one may have.
-    fn many_headers(&mut self, index: u32) {
-        let _ = index;
-    }
-
     /// Receives the timestamp delta of each record in a native body.
     fn timestamp_delta(&mut self, delta: i64) {
         let _ = delta;

@@ -24,7 +24,7 @@ pub enum Recurrence {
     },
 }
 
-/// The settings that require feature level 16. The defaults describe a schedule that was created below it.
+/// Further settings of a schedule. The defaults describe one that was stored without them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleOptions {
     /// Each record expires this long after it was produced.

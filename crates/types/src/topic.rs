@@ -47,7 +47,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected at least 1s, or -1s for no limit",
-                level: FeatureLevel::BASE,
+                level: FeatureLevel::OLDEST,
                 help: "Retention time, such as 7d or 12h",
                 summary: "retention time",
             }
@@ -63,7 +63,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected at least 1024, or -1 for no limit",
-                level: FeatureLevel::BASE,
+                level: FeatureLevel::OLDEST,
                 help: "Retention size per partition, such as 10GiB",
                 summary: "retention size per partition; empty if unlimited",
             }
@@ -79,7 +79,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: false,
                 must_fit_message: true,
                 expected: "expected 1024 to 67108864",
-                level: FeatureLevel::BASE,
+                level: FeatureLevel::OLDEST,
                 help: "Maximum batch size after compression",
                 summary: "maximum batch size",
             }
@@ -94,7 +94,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: false,
                 must_fit_message: false,
                 expected: "expected 1s to 7 days, or 0 for none",
-                level: FeatureLevel::BASE,
+                level: FeatureLevel::OLDEST,
                 help: "Time window in which records are deduplicated by message id, such as 10m",
                 summary: "deduplication window for message ids; 0ms if disabled",
             }
@@ -109,7 +109,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected 0 to 1",
-                level: FeatureLevel::BASE,
+                level: FeatureLevel::OLDEST,
                 help: "Fraction of batches without a trace context that are traced; 0 uses the node's ratio",
                 summary: "fraction of batches without a trace context that are traced; empty if the node's ratio applies",
             }
@@ -125,7 +125,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected at least 1, or -1 for no limit",
-                level: FeatureLevel::ROLLOUT,
+                level: FeatureLevel::OLDEST,
                 help: "Throttle producers while a group has this many unconsumed records in a partition",
                 summary: "backlog per partition at which producers are throttled; empty if unlimited",
             }
@@ -140,7 +140,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: false,
                 must_fit_message: false,
                 expected: "expected the name of a subject",
-                level: FeatureLevel::SCHEMAS,
+                level: FeatureLevel::OLDEST,
                 help: "Require record values to use a schema of this subject",
                 summary: "subject whose schemas record values must use; empty if values are not checked",
             }
@@ -155,7 +155,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: false,
                 must_fit_message: false,
                 expected: "expected id or body",
-                level: FeatureLevel::SCHEMAS,
+                level: FeatureLevel::OLDEST,
                 help: "Check only the schema id of each value, or by default also its body",
                 summary: "what is checked against the subject, id or body; empty if there is no subject",
             }
@@ -170,7 +170,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: false,
                 must_fit_message: false,
                 expected: "expected delete, compact or compact+delete",
-                level: FeatureLevel::COMPACTION,
+                level: FeatureLevel::OLDEST,
                 help: "Whether old records are deleted by retention or compacted by key",
                 summary: "cleanup policy: delete, compact or compact+delete",
             }
@@ -185,7 +185,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected 1ms to 36500 days, or 0 for the default",
-                level: FeatureLevel::COMPACTION,
+                level: FeatureLevel::OLDEST,
                 help: "How long a compacted topic retains a tombstone",
                 summary: "how long tombstones are retained if the topic is compacted",
             }
@@ -200,7 +200,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected 1ms to 36500 days, or 0 for none",
-                level: FeatureLevel::COMPACTION,
+                level: FeatureLevel::OLDEST,
                 help: "Minimum age of a record before it is compacted",
                 summary: "minimum age of a record before it is compacted; empty if there is none",
             }
@@ -215,7 +215,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected 1s to 36500 days, or 0 for no limit",
-                level: FeatureLevel::V0_2,
+                level: FeatureLevel::OLDEST,
                 help: "Delete records this long after their retention time, even if a queue group has not settled them",
                 summary: "how long queue groups may delay retention; empty if unlimited",
             }
@@ -230,7 +230,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: false,
                 must_fit_message: false,
                 expected: "expected prefix or batch",
-                level: FeatureLevel::V0_2,
+                level: FeatureLevel::OLDEST,
                 help: "Require the schema id in Confluent's prefix of each value, or in its batch",
                 summary: "where records must have their schema id, prefix or batch; empty if both are accepted",
             }
@@ -245,7 +245,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: false,
                 must_fit_message: false,
                 expected: "expected the name of a message",
-                level: FeatureLevel::V0_2,
+                level: FeatureLevel::OLDEST,
                 help: "Require record values to use this Protobuf message of the subject",
                 summary: "Protobuf message that record values must use; empty if each record selects its own",
             }
@@ -260,7 +260,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: false,
                 must_fit_message: false,
                 expected: "expected names of subjects, separated by commas",
-                level: FeatureLevel::V0_2,
+                level: FeatureLevel::OLDEST,
                 help: "Also accept the schema ids of these subjects",
                 summary: "further subjects whose schema ids are accepted; empty if there are none",
             }
@@ -275,7 +275,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected 1s to 36500 days, or 0 for no limit",
-                level: FeatureLevel::V0_2,
+                level: FeatureLevel::OLDEST,
                 help: "Keep records older than this only in the archive, such as 6h",
                 summary: "how long archived records stay on the nodes; empty if unlimited",
             }
@@ -291,7 +291,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected at least 1024, or -1 for no limit",
-                level: FeatureLevel::V0_2,
+                level: FeatureLevel::OLDEST,
                 help: "Keep records beyond this size per partition only in the archive, such as 1GiB",
                 summary: "size per partition that stays on the nodes; empty if unlimited",
             }
@@ -306,7 +306,7 @@ macro_rules! topic_settings {
                 parse_checks_bounds: false,
                 must_fit_message: false,
                 expected: "expected true or false",
-                level: FeatureLevel::V0_2,
+                level: FeatureLevel::OLDEST,
                 help: "Whether the archive stores the topic's records; an excluded topic is restored empty",
                 summary: "whether the cluster's archive, if it has one, stores the topic's records",
             }
@@ -506,8 +506,6 @@ mod tests {
     #[test]
     fn the_table_is_consistent() {
         assert!(SETTINGS.is_sorted_by_key(|setting| setting.level), "append new settings to the table");
-        let released = SETTINGS.iter().filter(|setting| setting.level <= FeatureLevel::RETENTION);
-        assert_eq!(released.count(), 5, "a new setting needs a new feature level");
         for setting in SETTINGS {
             assert!(setting.level <= FeatureLevel::LATEST, "{}", setting.name);
             assert!(!setting.must_fit_message || setting.kind == Kind::Size, "{}", setting.name);

@@ -23,10 +23,6 @@ pub use journey::{Journey, Stage};
 pub use span::{Event, Link, Span, SpanKind, SpanStatus, Value};
 pub use tracer::{Begun, Origin, SpanIds, SpanSink, Tracer};
 
-/// Former name of [`SpanIds`].
-#[deprecated(note = "renamed to `SpanIds`")]
-pub type Place = SpanIds;
-
 /// The record header and the gRPC metadata key that carry a context.
 pub const TRACEPARENT: &str = "traceparent";
 /// The record header and the gRPC metadata key for vendor-specific trace state.

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 named! {
     /// The name of a transactional producer, which survives restarts: 1 to 1,024 bytes of UTF-8 without
     /// control characters. The producer that requested it last holds it.
-    TransactionalId, crate::limits::ID_MAX_LEN, crate::limits::NAME_MAX_LEN
+    TransactionalId, crate::limits::ID_MAX_LEN
 }
 
 impl TransactionalId {

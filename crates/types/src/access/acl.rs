@@ -6,7 +6,6 @@
 //! would otherwise be accepted and match nothing that its author meant.
 
 use super::{AclOperation, AclOperations, Operation, ResourceClass, ResourcePattern};
-use crate::level::FeatureLevel;
 use crate::principal;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -59,19 +58,8 @@ impl Acl {
         self.resource.class() == ResourceClass::Cluster && self.operations.has(Operation::Admin)
     }
 
-    /// The feature level that storing it requires.
-    pub fn level(&self) -> FeatureLevel {
-        if self.effect == Effect::Deny || !self.operations.within(AclOperations::KAFKA).is_empty() {
-            FeatureLevel::V0_3
-        } else if self.operations.within(AclOperations::LEGACY).is_empty() {
-            self.resource.level()
-        } else {
-            FeatureLevel::V0_2
-        }
-    }
-
-    /// Rejects a new ACL that cannot apply. An operation that feature level 15 accepts can be allowed on any class of
-    /// resource, because existing scripts do that.
+    /// Rejects a new ACL that cannot apply. An operation that has a native or a legacy form can be allowed on any class
+    /// of resource, because existing scripts do that.
     pub fn check(&self) -> Result<(), String> {
         if self.principal != "*" {
             principal::check(&self.principal)?;

@@ -1,4 +1,4 @@
-//! The encoding of [`AclOperations::LEGACY`] in the commands and rows of feature level 15.
+//! The encoding of [`AclOperations::LEGACY`] in stored commands and rows.
 
 use super::{AclOperations, Operations};
 

@@ -10,7 +10,6 @@ use super::Permission::{
     Describe, DescribeAccess, DescribeConfigs, DescribeQuotas, IdempotentWrite, Read, Write,
 };
 use super::{KafkaOperations, Operation, Operations, Permission, Permissions, ResourceClass};
-use crate::level::FeatureLevel;
 use std::fmt;
 use std::str::FromStr;
 
@@ -161,9 +160,9 @@ impl AclOperations {
     pub const ALL: Self = Self((1 << TABLE.len()) - 1);
     /// The operations of [`Operation`].
     pub const NATIVE: Self = Self((1 << LEGACY_START) - 1);
-    /// The operations without a native equivalent that Kafka's tools store below feature level 16.
+    /// The operations without a native equivalent that release 0.2.0 stored for Kafka's tools.
     pub const LEGACY: Self = Self((1 << KAFKA_START) - 1).without(Self::NATIVE);
-    /// The operations with Kafka's meaning. They require feature level 16.
+    /// The operations with Kafka's meaning.
     pub const KAFKA: Self = Self::ALL.without(Self::NATIVE).without(Self::LEGACY);
 
     /// The set as a bit mask, for serialization.
@@ -214,11 +213,6 @@ impl AclOperations {
     /// What an ACL with this set allows on a class of resource.
     pub fn granted(self, class: ResourceClass) -> Permissions {
         self.each().fold(Permissions::default(), |all, operation| all.and(operation.allowed(class)))
-    }
-
-    /// Like [`AclOperations::granted`]. The feature level has no effect.
-    pub fn allowed(self, class: ResourceClass, _level: FeatureLevel) -> Permissions {
-        self.granted(class)
     }
 
     /// What a deny ACL with this set denies on a class of resource.

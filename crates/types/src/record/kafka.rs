@@ -91,7 +91,7 @@ pub fn walk(body: &[u8], visit: &mut impl for<'a> Visit<'a>) -> Result<Summary, 
     walk_within(body, true, visit)
 }
 
-/// Like [`walk`]. Without `allow_large`, the limits of feature level 14 apply, which bound the work by the body's size.
+/// Like [`walk`]. Without `allow_large`, lower limits apply, which bound the work by the body's size.
 pub fn walk_within(
     body: &[u8],
     allow_large: bool,
@@ -121,9 +121,6 @@ pub fn walk_within(
         match record.key {
             Some(key) => visit.key(index, key),
             None => visit.missing_key(index),
-        }
-        if records.headers().len() > limits::RECORD_MAX_HEADERS {
-            visit.many_headers(index);
         }
         max_timestamp = max_timestamp.max(record.timestamp);
         min_timestamp = min_timestamp.into_iter().chain(record.timestamp).min();

@@ -1,4 +1,4 @@
-//! The topic settings of feature level 0. The client library exports these structs, and callers may list all their
+//! The first five topic settings. The client library exports these structs, and callers may list all their
 //! fields, so later settings exist only in [`TopicSettings`].
 
 use super::{Entry, InvalidConfig, ResolvedSettings, Retention, Setting, TopicSettings, Value};

@@ -56,7 +56,7 @@ pub enum Kind {
     Subject,
     /// `id` or `body`.
     SchemaCheck,
-    /// A cleanup policy. `delete` means not set, so it requires no feature level.
+    /// A cleanup policy. `delete` means not set.
     Cleanup,
     /// `prefix` or `batch`. `any` means not set.
     SchemaFraming,
@@ -120,7 +120,7 @@ pub type Entry = (&'static Setting, Option<Value>);
 /// Returns the highest feature level among the settings that are set.
 pub fn required_level(entries: &[Entry]) -> FeatureLevel {
     let set = entries.iter().filter(|(_, value)| value.is_some());
-    set.map(|(setting, _)| setting.level).max().unwrap_or(FeatureLevel::BASE)
+    set.map(|(setting, _)| setting.level).max().unwrap_or(FeatureLevel::OLDEST)
 }
 
 impl Setting {
