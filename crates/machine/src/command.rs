@@ -24,25 +24,25 @@ pub enum Command {
     Append(Append),
     /// Partition: append 2 to [`ROUND_BATCHES_MAX`] batches, each accepted or refused on its own. The entry's payload is the
     /// concatenation of their bodies.
-    #[kind(15, V0_2)]
+    #[kind(15, OLDEST)]
     AppendRound(#[with(round)] Vec<Append>),
     /// Partition: delete the records before `log_start`. The start never moves back; disk space is freed with
     /// the next checkpoint.
-    #[kind(2, BASE)]
+    #[kind(2, OLDEST)]
     Trim {
         /// First offset to keep.
         log_start: Offset,
         now: TimestampMs,
     },
     /// Partition: a trim that also counts, per queue group, the unsettled records that it deletes.
-    #[kind(9, RETENTION)]
+    #[kind(9, OLDEST)]
     Discard {
         /// First offset to keep.
         log_start: Offset,
         now: TimestampMs,
     },
     /// Partition: like `Discard`, but the message ids of the deleted records remain for the rest of their window.
-    #[kind(14, V0_2)]
+    #[kind(14, OLDEST)]
     TrimKeepingIds {
         /// First offset to keep.
         log_start: Offset,
@@ -50,22 +50,22 @@ pub enum Command {
     },
     /// Partition: like `TrimKeepingIds`, but no unsettled job is lost. The log start passes the jobs that have a copy of their
     /// record, and stops at any other.
-    #[kind(18, V0_4)]
+    #[kind(18, OLDEST)]
     TrimKeepingJobs { log_start: Offset, now: TimestampMs },
     /// Partition or coordinator: move the log time back to `now`, after a wrong clock has advanced it.
-    #[kind(8, RETENTION)]
+    #[kind(8, OLDEST)]
     ResetTime { now: TimestampMs },
     /// Partition: make a checkpoint now, on quiet partitions where bytes alone would not.
-    #[kind(3, BASE)]
+    #[kind(3, OLDEST)]
     Checkpoint { now: TimestampMs },
     /// Partition: later records may have been lost, so the next append skips the offsets that they can have had.
-    #[kind(19, V0_4)]
+    #[kind(19, OLDEST)]
     StartHistory {
         /// For a partition without records, the time up to which it is known to have had none.
         empty_since: TimestampMs,
     },
     /// Any shard: compare the hash chain with the proposer's.
-    #[kind(4, BASE)]
+    #[kind(4, OLDEST)]
     Audit {
         /// A multiple of [`crate::chain::MARK_EVERY`].
         at: LogIndex,
@@ -73,23 +73,23 @@ pub enum Command {
     },
     /// Partition or coordinator: apply later commands with the limits of this feature level. The shard's level never falls.
     /// Without this command, replicas would switch at different entries.
-    #[kind(17, V0_4)]
+    #[kind(17, OLDEST)]
     AdoptLevel(FeatureLevel),
     /// Partition: replace the limits.
-    #[kind(5, BASE)]
+    #[kind(5, OLDEST)]
     Configure(Settings),
     /// Partition: commit or abort a producer's transaction.
-    #[kind(7, BASE)]
+    #[kind(7, OLDEST)]
     EndTransaction(Marker),
     /// Partition: change the list of chunks.
-    #[kind(12, COMPACTION)]
+    #[kind(12, OLDEST)]
     Seal(Seal),
     /// Partition: like `Seal`, but the added chunks are in the archive and have all committed records of their range.
-    #[kind(16, V0_2)]
+    #[kind(16, OLDEST)]
     SealRemote(Seal),
     /// Partition: turn ranges that a forced recovery has lost into gaps. Removes the chunks that end in a range, and moves
     /// `entries_start` to the end of the range that contains it.
-    #[kind(13, COMPACTION)]
+    #[kind(13, OLDEST)]
     DropChunks {
         /// The start and the exclusive end of each range.
         ranges: Vec<(Offset, Offset)>,
@@ -125,7 +125,7 @@ pub struct Append {
     /// here, or to none.
     pub joins: Option<TransactionalId>,
     /// The highest record timestamp. It is relative to the append time in a gRPC batch whose base timestamp is 0. Absent
-    /// below the feature level of the Kafka listener.
+    /// in entries from before the timestamp index.
     pub max_timestamp: Option<TimestampMs>,
     /// Whether the batch may have any sequence if the partition has no earlier batch of its producer.
     pub any_sequence: bool,
@@ -174,12 +174,9 @@ impl Field for Append {
 
 impl Variants for Append {
     fn level_of_kind(kind: u8) -> Option<FeatureLevel> {
-        match kind {
-            kind::APPEND | kind::APPEND_JOINING => Some(FeatureLevel::BASE),
-            kind::APPEND_EXTENDED => Some(FeatureLevel::KAFKA),
-            kind::APPEND_KAFKA_TRANSACTIONAL => Some(FeatureLevel::KAFKA_TRANSACTIONS),
-            _ => None,
-        }
+        [kind::APPEND, kind::APPEND_JOINING, kind::APPEND_EXTENDED, kind::APPEND_KAFKA_TRANSACTIONAL]
+            .contains(&kind)
+            .then_some(FeatureLevel::OLDEST)
     }
 
     fn take_variant(kind: u8, reader: &mut Reader<'_>) -> Result<Option<Self>, Bad> {
@@ -255,10 +252,7 @@ impl Command {
 
     /// Decodes exactly what [`Command::encode`] writes, in this build or an earlier one.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        Self::read(&mut Reader::new(bytes))
-    }
-
-    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let reader = &mut Reader::new(bytes);
         let (version, kind) = (u8::take(reader)?, u8::take(reader)?);
         if version != VERSION {
             return Err(Malformed::Unknown { version, kind });

@@ -21,13 +21,11 @@ pub struct Bad(pub &'static str);
 #[derive(Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
-    /// The highest feature level of the ids that were read.
-    pub id_level: FeatureLevel,
 }
 
 impl<'a> Reader<'a> {
     pub fn new(bytes: &'a [u8]) -> Self {
-        Self { rest: bytes, id_level: FeatureLevel::BASE }
+        Self { rest: bytes }
     }
 
     fn bytes(&mut self, len: usize) -> Result<&'a [u8], Bad> {
@@ -71,8 +69,8 @@ pub trait Field: Sized {
 /// | Attribute | Meaning |
 /// | --- | --- |
 /// | `#[kind(7)]`, or a discriminant | The variant's kind, which is never reused |
-/// | `#[kind(7, V0_3)]` | Also the feature level that a command requires |
-/// | `#[kind(8, V0_4, if function)]`, before the plain kind | The kind of the values that `function` selects |
+/// | `#[kind(7, V0_5)]` | Also the feature level that a command requires |
+/// | `#[kind(8, V0_5, if function)]`, before the plain kind | The kind of the values that `function` selects |
 /// | `#[flatten]` | The only field has its own kinds |
 /// | `#[with(module)]`, on a field | The module has the field's `put` and `take` |
 pub trait Variants: Sized {
@@ -381,9 +379,7 @@ macro_rules! names {
                 self.as_str().to_owned().put(out);
             }
             fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-                let id = Self::new(&String::take(reader)?).map_err(|_| Bad("an invalid name"))?;
-                reader.id_level = reader.id_level.max(id.level());
-                Ok(id)
+                Self::new(&String::take(reader)?).map_err(|_| Bad("an invalid name"))
             }
         }
     )*};

@@ -1,15 +1,28 @@
-//! The feature level of each kind of state row, and of the commands whose level depends on their fields. The other commands
-//! declare it on their variant.
+//! The feature level that each command and state row requires, and the older levels that shards can have stored.
 //!
-//! A kind without a level has [`FeatureLevel::UNASSIGNED`], so it is refused in every test that uses it. The kinds of a
-//! released level never change: a new kind, or a new version of one, gets a new level.
+//! A command declares its level on its variant, unless the level depends on its fields. Everything up to
+//! [`FeatureLevel::OLDEST`] has that level. A kind without a level has [`FeatureLevel::UNASSIGNED`], so it is refused in every
+//! test that uses it. The kinds of a released level never change: a new kind, or a new version of one, gets a new level.
+//!
+//! A shard's stored level is lower than its node's while old entries are replayed, and until it is migrated. The effect of a
+//! command depends only on the stored level.
 
 use crate::command::Command;
 use crate::controller::topic_config;
-use crate::encoding::{Field, Reader, Variants};
+use crate::encoding::Variants;
 use crate::queue::{Policy, settings_level_after};
-use flotilla_types::limits::TRANSACTION_TIMEOUT_MAX_MS;
-use flotilla_types::{FeatureLevel, GroupId, ResourcePattern, TopicId, TopicName, TransactionalId, WriteSet};
+use flotilla_types::{FeatureLevel, GroupId, TopicId, TopicName, WriteSet};
+
+/// The level of a shard that has stored none.
+pub const BASE: FeatureLevel = FeatureLevel(0);
+/// Replicas have generations.
+pub const GENERATIONS: FeatureLevel = FeatureLevel(3);
+/// Nodes have states.
+pub const NODES: FeatureLevel = FeatureLevel(4);
+/// The controller has a record of each queue group, and dead-letter topics have the labels of their sources.
+pub const QUEUE_RECORDS: FeatureLevel = FeatureLevel(16);
+/// Shared tables have a reserve, schedules count by their size, and no limit refuses the result of a worker.
+pub const V0_4: FeatureLevel = FeatureLevel(17);
 
 /// The level that a cluster must have before this encoded command may be proposed.
 pub fn of_command(header: &[u8]) -> FeatureLevel {
@@ -18,38 +31,23 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         // `CreateTopic` and `UpdateTopic` have the level of their settings.
         [1, 36, fields @ ..] => topic_config::level_after::<TopicName>(fields),
         [1, 37, fields @ ..] => topic_config::level_after::<TopicId>(fields),
-        // `Grant` and `Revoke` start with a principal and a resource.
-        [1, 47..=48, fields @ ..] => <(String, String)>::take(&mut Reader::new(fields))
-            .map_or(FeatureLevel::BASE, |(_, resource)| of_resource(resource.as_bytes())),
-        // `Init` and `InitKafka` start with a transactional id and a timeout.
-        [1, 96 | 105, fields @ ..] if has_long_timeout(fields) => FeatureLevel::V0_2,
         [1, 119..=120, fields @ ..] => settings_level_after::<GroupId>(fields),
-        [1, 125, fields @ ..] => settings_level_after::<(GroupId, Policy)>(fields).max(FeatureLevel::V0_3),
+        [1, 125, fields @ ..] => settings_level_after::<(GroupId, Policy)>(fields),
         [1, kind, ..] => Command::level_of_kind(*kind).unwrap_or(FeatureLevel::UNASSIGNED),
         _ => FeatureLevel::UNASSIGNED,
     }
 }
 
-/// Like [`of_command`], but includes the level of the ids in the command. That requires decoding it, which is skipped if
-/// the `current` level allows all ids.
-pub fn of_proposal(header: &[u8], current: FeatureLevel) -> FeatureLevel {
-    let mut reader = Reader::new(header);
-    if current < FeatureLevel::KAFKA_GROUPS {
-        Command::read(&mut reader).ok();
-    }
-    of_command(header).max(reader.id_level)
-}
-
 /// The level that a cluster must have before these rows may be written. Deletions need none.
 pub fn of_changes(changes: &WriteSet) -> FeatureLevel {
     let written = changes.state.iter().filter_map(|row| Some(of_row(&row.key, row.value.as_ref()?)));
-    written.max().unwrap_or(FeatureLevel::BASE)
+    written.max().unwrap_or(FeatureLevel::OLDEST)
 }
 
 /// The size at which a shard of this level refuses entries of a table that applications share. From level 17, leaders add a
 /// reserve of up to the same size to the table's `limit`, and enforce the sum.
 pub const fn shared_limit(limit: usize, level: FeatureLevel) -> usize {
-    if level.get() >= FeatureLevel::V0_4.get() { 2 * limit } else { limit }
+    if level.get() >= V0_4.get() { 2 * limit } else { limit }
 }
 
 fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
@@ -57,39 +55,11 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
     match (value, key.first()) {
         // A topic's row has the level of its settings.
         ([1, fields @ ..], Some(34)) => topic_config::level_after::<TopicName>(fields),
-        ([1, ..], Some(40)) => key.rsplit(|byte| *byte == 0).next().map_or(FeatureLevel::BASE, of_resource),
-        ([1, ..], Some(1..=2 | 16..=27 | 32..=41 | 64..=73 | 96..=98)) => FeatureLevel::BASE,
-        ([1, ..], Some(28..=29)) => FeatureLevel::RETENTION,
-        ([1, ..], Some(42..=43)) => FeatureLevel::GENERATIONS,
-        ([1, ..], Some(44..=45)) => FeatureLevel::NODES,
-        ([1, ..], Some(30)) => FeatureLevel::QUEUE_CONTROL,
         ([1, fields @ ..], Some(31)) => settings_level_after::<()>(fields),
-        ([1, ..], Some(74)) => FeatureLevel::FILTERS,
-        ([1, ..], Some(46..=49)) => FeatureLevel::SCHEMAS,
-        ([1, ..], Some(99 | 112)) => FeatureLevel::SETTLEMENTS,
-        ([1, ..], Some(50 | 113)) => FeatureLevel::KAFKA,
-        ([1, ..], Some(75..=79)) => FeatureLevel::KAFKA_GROUPS,
-        ([1, ..], Some(100 | 114)) => FeatureLevel::KAFKA_TRANSACTIONS,
-        ([1, ..], Some(80..=81)) => FeatureLevel::KAFKA_ASSIGNMENT,
-        ([1, ..], Some(115..=116)) => FeatureLevel::COMPACTION,
-        ([1, ..], Some(51..=55 | 117..=118)) => FeatureLevel::V0_2,
-        ([1, ..], Some(56..=60 | 82 | 119..=121)) => FeatureLevel::V0_3,
-        ([1, ..], Some(3 | 61..=62 | 122..=125)) => FeatureLevel::V0_4,
+        ([1, ..], Some(1..=3 | 16..=62 | 64..=82 | 96..=100 | 112..=125)) => FeatureLevel::OLDEST,
         ([1, ..], Some(63)) => FeatureLevel::V0_5,
         _ => FeatureLevel::UNASSIGNED,
     }
-}
-
-fn has_long_timeout(fields: &[u8]) -> bool {
-    <(TransactionalId, u32)>::take(&mut Reader::new(fields))
-        .is_ok_and(|(_, timeout_ms)| timeout_ms > TRANSACTION_TIMEOUT_MAX_MS)
-}
-
-/// The level of an ACL for this resource.
-fn of_resource(text: &[u8]) -> FeatureLevel {
-    String::from_utf8_lossy(text)
-        .parse::<ResourcePattern>()
-        .map_or(FeatureLevel::BASE, |pattern| pattern.level())
 }
 
 #[cfg(test)]
@@ -125,7 +95,7 @@ mod tests {
             });
             of_changes(&WriteSet { state: state.collect(), ..WriteSet::default() })
         };
-        assert_eq!(level(&[(1, Some(1)), (255, None)]), FeatureLevel::BASE);
+        assert_eq!(level(&[(1, Some(1)), (255, None)]), FeatureLevel::OLDEST);
         assert_eq!(level(&[(1, Some(1)), (255, Some(1))]), FeatureLevel::UNASSIGNED);
         assert_eq!(level(&[(1, Some(255))]), FeatureLevel::UNASSIGNED);
     }

@@ -78,7 +78,7 @@ impl Shard {
             Kind::Partition => Rules::Partition(Box::default()),
             Kind::Coordinator => Rules::Coordinator(Box::default()),
         };
-        Self { chain: Chain::default(), level: FeatureLevel::BASE, rules, broken: None }
+        Self { chain: Chain::default(), level: crate::level::BASE, rules, broken: None }
     }
 
     /// Loads a shard from the rows of [`Shard::rows`], or from those that its change sets left in the store.
@@ -210,7 +210,7 @@ impl Shard {
     pub fn rows(&self) -> Vec<(Bytes, Bytes)> {
         let mut rows = Vec::new();
         self.chain.rows(&mut rows);
-        if self.level > FeatureLevel::BASE {
+        if self.level > crate::level::BASE {
             rows.push(row::row(RowKind::Level, &[], &self.level.get()));
         }
         match &self.rules {

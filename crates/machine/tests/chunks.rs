@@ -184,7 +184,7 @@ fn sealing_continues_across_dropped_ranges() {
 }
 
 #[test]
-fn commands_and_rows_have_stable_encodings_and_require_their_level() {
+fn commands_and_rows_have_stable_encodings() {
     let words = |words: &[u64]| words.iter().flat_map(|word| word.to_le_bytes()).collect::<Vec<u8>>();
     let added = Chunk {
         first_append_time: 5,
@@ -206,11 +206,11 @@ fn commands_and_rows_have_stable_encodings_and_require_their_level() {
         (&dropping, [vec![1, 13, 1, 0, 0, 0], words(&[2, 3, 4])].concat()),
     ] {
         assert_eq!(command.encode(), bytes);
-        assert_eq!(level::of_command(&bytes), FeatureLevel::COMPACTION);
+        assert_eq!(level::of_command(&bytes), FeatureLevel::OLDEST);
     }
     let mut checked = sealed();
     trim(&mut checked, 10);
-    assert_eq!(level::of_changes(&checked.apply(&sealing).unwrap().changes), FeatureLevel::COMPACTION);
+    assert_eq!(level::of_changes(&checked.apply(&sealing).unwrap().changes), FeatureLevel::OLDEST);
     let rows: Vec<_> =
         checked.shard.rows().iter().map(|(key, value)| [&key[..], &value[..]].concat()).collect();
     let position = [vec![115, 1], words(&[20, 30]), vec![1], words(&[1, 4])].concat();
@@ -224,11 +224,11 @@ fn a_remote_chunk_overlaps_the_log_allows_queue_groups_and_has_its_own_encodings
     let sealing = Command::SealRemote(Seal { entries_start: Offset(20), ..seal(&[], &[(4, 20, 30)], 30) });
     let bytes = [vec![1, 16, 0, 0, 0, 0, 1, 0, 0, 0], encoded.clone(), words(&[30, 20, 1])].concat();
     assert_eq!(sealing.encode(), bytes);
-    assert_eq!(level::of_command(&bytes), FeatureLevel::V0_2);
+    assert_eq!(level::of_command(&bytes), FeatureLevel::OLDEST);
 
     let mut checked = sealed();
     let before = (state(&checked).bytes(), state(&checked).retained_bytes());
-    assert_eq!(level::of_changes(&checked.apply(&sealing).unwrap().changes), FeatureLevel::V0_2);
+    assert_eq!(level::of_changes(&checked.apply(&sealing).unwrap().changes), FeatureLevel::OLDEST);
     let (key, value) = checked.shard.rows().pop().unwrap();
     assert_eq!([key, value].concat(), [vec![118, 0, 0, 0, 0, 0, 0, 0, 30, 1], encoded].concat());
     let partition = state(&checked);

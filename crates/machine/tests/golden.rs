@@ -630,14 +630,12 @@ fn commands_and_rows_of_level_16_keep_their_bytes_and_their_level() {
         (cluster, level_16_controller_commands(TopicId(4097)), &[56_u8, 57, 58, 59][..]),
         (partition, level_16_partition_commands(), &[27, 119, 120, 121][..]),
     ] {
-        let mut row_level = FeatureLevel::BASE;
         for command in commands {
             let bytes = command.encode();
-            row_level = row_level.max(of_changes(&checked.apply(&command).unwrap().changes));
-            assert_eq!((Command::decode(&bytes), of_command(&bytes)), (Ok(command), FeatureLevel::V0_3));
+            assert_eq!(of_changes(&checked.apply(&command).unwrap().changes), FeatureLevel::OLDEST);
+            assert_eq!((Command::decode(&bytes), of_command(&bytes)), (Ok(command), FeatureLevel::OLDEST));
             writeln!(text, "command {} {}", bytes[1], hex(&bytes)).unwrap();
         }
-        assert_eq!(row_level, FeatureLevel::V0_3);
         for (key, value) in checked.shard.rows().iter().filter(|(key, _)| kinds.contains(&key[0])) {
             writeln!(text, "row {} {} {}", key[0], hex(key), hex(value)).unwrap();
         }
@@ -699,23 +697,23 @@ fn commands_and_rows_of_level_17_keep_their_bytes_and_their_level() {
     let mut text = String::new();
     for (checked, command, kind) in [
         (&mut cluster, Command::Controller(grow), 61),
-        (&mut Checked::new(Kind::Partition), Command::AdoptLevel(FeatureLevel::V0_4), 3),
-        (&mut Checked::new(Kind::Coordinator), Command::AdoptLevel(FeatureLevel::V0_4), 3),
+        (&mut Checked::new(Kind::Partition), Command::AdoptLevel(FeatureLevel(17)), 3),
+        (&mut Checked::new(Kind::Coordinator), Command::AdoptLevel(FeatureLevel(17)), 3),
     ] {
         let bytes = command.encode();
-        assert_eq!(of_changes(&checked.apply(&command).unwrap().changes), FeatureLevel::V0_4);
-        assert_eq!((Command::decode(&bytes), of_command(&bytes)), (Ok(command), FeatureLevel::V0_4));
+        assert_eq!(of_changes(&checked.apply(&command).unwrap().changes), FeatureLevel::OLDEST);
+        assert_eq!((Command::decode(&bytes), of_command(&bytes)), (Ok(command), FeatureLevel::OLDEST));
         let (key, value) = checked.shard.rows().into_iter().find(|(key, _)| key[0] == kind).unwrap();
         writeln!(text, "command {} {}\nrow {kind} {} {}", bytes[1], hex(&bytes), hex(&key), hex(&value))
             .unwrap();
     }
     let mut partition = Checked::new(Kind::Partition);
-    partition.apply(&Command::AdoptLevel(FeatureLevel::V0_4)).unwrap();
+    partition.apply(&Command::AdoptLevel(FeatureLevel(17))).unwrap();
     partition.apply(&Command::Append(crate::harness::append(10, 0))).unwrap();
     for command in level_17_queue_commands() {
         let bytes = command.encode();
         partition.apply(&command).unwrap();
-        assert_eq!((Command::decode(&bytes), of_command(&bytes)), (Ok(command), FeatureLevel::V0_4));
+        assert_eq!((Command::decode(&bytes), of_command(&bytes)), (Ok(command), FeatureLevel::OLDEST));
         writeln!(text, "command {} {}", bytes[1], hex(&bytes)).unwrap();
     }
     for (key, value) in partition.shard.rows().iter().filter(|(key, _)| [27, 31, 120, 121].contains(&key[0]))
@@ -732,7 +730,10 @@ fn commands_and_rows_of_level_18_keep_their_bytes_and_their_level() {
     use flotilla_machine::level::{of_changes, of_command};
     let (mut cluster, topic, mut text) = (shards().remove(1), TopicId(4097), String::new());
     let raise = controller::Command::SetFeature { name: controller::CLUSTER_FEATURE.to_owned(), level: 18 };
-    assert_eq!(of_changes(&cluster.apply(&Command::Controller(raise)).unwrap().changes), FeatureLevel::BASE);
+    assert_eq!(
+        of_changes(&cluster.apply(&Command::Controller(raise)).unwrap().changes),
+        FeatureLevel::OLDEST
+    );
     let (group, ranges) = (GroupId::new("workers").unwrap(), vec![(Offset(1), Offset(3))]);
     for command in [
         Command::Controller(controller::Command::MigrateTopics {}),

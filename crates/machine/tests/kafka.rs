@@ -86,25 +86,25 @@ fn index_rows_have_the_highest_timestamp_so_far() {
         ..append(1, time)
     };
     let mut partition = Checked::new(Kind::Partition);
-    for (name, append, expected, required) in [
-        ("before the upgrade", grpc(100, 5, None), None, FeatureLevel::BASE),
-        ("below an earlier append time", grpc(110, 5, Some(7)), Some(100), FeatureLevel::KAFKA),
-        ("Kafka", Append { max_timestamp: Some(150), ..kafka(0, 0, 1) }, Some(150), FeatureLevel::KAFKA),
-        ("rejected", Append { max_timestamp: Some(999), ..kafka(0, 9, 1) }, None, FeatureLevel::BASE),
-        ("out of order", grpc(200, 5, Some(120)), Some(150), FeatureLevel::BASE),
-        ("relative to the log time", grpc(190, 0, Some(3)), Some(203), FeatureLevel::KAFKA),
-        ("prepared before the upgrade", grpc(300, 5, None), Some(300), FeatureLevel::KAFKA),
+    for (name, append, expected, writes_row) in [
+        ("before the upgrade", grpc(100, 5, None), None, false),
+        ("below an earlier append time", grpc(110, 5, Some(7)), Some(100), true),
+        ("Kafka", Append { max_timestamp: Some(150), ..kafka(0, 0, 1) }, Some(150), true),
+        ("rejected", Append { max_timestamp: Some(999), ..kafka(0, 9, 1) }, None, false),
+        ("out of order", grpc(200, 5, Some(120)), Some(150), false),
+        ("relative to the log time", grpc(190, 0, Some(3)), Some(203), true),
+        ("prepared before the upgrade", grpc(300, 5, None), Some(300), true),
     ] {
         let changes = partition.apply(&Command::Append(append)).unwrap().changes;
         assert_eq!(changes.index.first().and_then(|row| row.max_timestamp), expected, "{name}");
-        assert_eq!(level::of_changes(&changes), required, "{name}");
+        assert_eq!(changes.state.iter().any(|row| row.key[0] == 113), writes_row, "{name}");
     }
     let (key, value) = partition.shard.rows().pop().unwrap();
     assert_eq!((key.to_vec(), value.to_vec()), (vec![113], vec![1, 44, 1, 0, 0, 0, 0, 0, 0]));
 }
 
 #[test]
-fn new_commands_keep_their_bytes_and_require_the_level() {
+fn new_commands_keep_their_bytes() {
     let plain = Command::Append(append(1, 0)).encode();
     let extended = |prefix: &[u8]| [prefix, &plain[2..]].concat();
     let set = C::SetKafkaAddress { node: NodeId(2), address: Some("a:1".to_owned()) };
@@ -118,10 +118,10 @@ fn new_commands_keep_their_bytes_and_require_the_level() {
     ] {
         assert_eq!(command.encode(), bytes);
         assert_eq!(Command::decode(&bytes), Ok(command));
-        assert_eq!(level::of_command(&bytes), FeatureLevel::KAFKA);
+        assert_eq!(level::of_command(&bytes), FeatureLevel::OLDEST);
     }
     let format_only = Command::Append(Append { batch: kafka(0, 0, 1).batch, ..append(1, 0) }).encode();
-    assert_eq!(level::of_command(&format_only), FeatureLevel::KAFKA);
+    assert_eq!(level::of_command(&format_only), FeatureLevel::OLDEST);
     for wrong_kind in [extended(&[1, 10, 0, 0, 0]), [&plain[..2], &format_only[5..]].concat()] {
         assert!(matches!(Command::decode(&wrong_kind), Err(Malformed::Corrupt { .. })));
     }

@@ -1,8 +1,8 @@
 //! A released feature level is frozen: its nodes cannot decode a command, a row or a setting that is added to it later.
 
-use flotilla_machine::level;
-use flotilla_types::topic::SETTINGS;
-use flotilla_types::{FeatureLevel, StateWrite, WriteSet, with_queue_settings};
+use flotilla_machine::{Command, controller, level};
+use flotilla_types::topic::{SETTINGS, Setting};
+use flotilla_types::{FeatureLevel, StateWrite, TopicId, WriteSet, with_queue_settings};
 use std::ops::RangeInclusive;
 
 /// The level of the latest release. Only a release changes this file.
@@ -36,12 +36,17 @@ fn released_levels_keep_their_rows() {
     assert_kinds(level_of, &[1..=3, 16..=62, 64..=82, 96..=100, 112..=125]);
 }
 
-/// Each name with its level.
-fn settings_of(levels: &[(u32, &'static str)]) -> Vec<(u32, &'static str)> {
-    levels.iter().flat_map(|(level, names)| names.split(' ').map(|name| (*level, name))).collect()
+/// The level in the encoding of a topic that has only this setting.
+fn stored_level(setting: &'static Setting) -> u32 {
+    let config = [(setting, Some(setting.min))].into_iter().collect();
+    let update = controller::Command::UpdateTopic { topic: TopicId(1), config, labels: [].into() };
+    match Command::Controller(update).encode()[10..] {
+        [2, a, b, c, d, ..] => u32::from_le_bytes([a, b, c, d]),
+        _ => 0,
+    }
 }
 
-/// Settings are stored by position, so the order is part of the format.
+/// Settings are stored by position, after their highest level, so the order and the levels are part of the format.
 #[test]
 fn released_levels_keep_their_topic_settings() {
     let levels = [
@@ -53,8 +58,9 @@ fn released_levels_keep_their_topic_settings() {
         (15, "local_retention local_retention_bytes archive"),
     ];
     let released = SETTINGS.iter().filter(|setting| setting.level <= RELEASED);
-    let found: Vec<_> = released.map(|setting| (setting.level.get(), setting.name)).collect();
-    assert_eq!(found, settings_of(&levels), "{REMEDY}");
+    let found: Vec<_> = released.map(|setting| (stored_level(setting), setting.name)).collect();
+    let expected = levels.iter().flat_map(|(level, names)| names.split(' ').map(|name| (*level, name)));
+    assert_eq!(found, expected.collect::<Vec<_>>(), "{REMEDY}");
 }
 
 #[test]
@@ -64,16 +70,11 @@ fn released_levels_keep_their_queue_settings() {
             [$(($tag, FeatureLevel::$level, stringify!($name))),+]
         };
     }
-    let levels = [
-        (6, "filter"),
-        (7, "max_rate canary"),
-        (15, "priority_by fair_by max_in_flight_per_tenant start_after"),
-        (16, "hold_retention dead_letters close_uses_attempt"),
-        (17, "unique unlimited_attempts immediate_releases max_releases isolate_after"),
-        (17, "owns_dead_letters sqs"),
-    ];
-    let expected: Vec<_> = (1..).zip(settings_of(&levels)).collect();
+    let names = "filter max_rate canary priority_by fair_by max_in_flight_per_tenant start_after hold_retention \
+        dead_letters close_uses_attempt unique unlimited_attempts immediate_releases max_releases isolate_after \
+        owns_dead_letters sqs";
+    let expected: Vec<_> = (1..).zip(names.split(' ')).collect();
     let released = with_queue_settings!(rows).into_iter().filter(|(_, level, _)| *level <= RELEASED);
-    let found: Vec<_> = released.map(|(tag, level, name)| (tag, (level.get(), name))).collect();
+    let found: Vec<_> = released.map(|(tag, _, name)| (tag, name)).collect();
     assert_eq!(found, expected, "{REMEDY}");
 }

@@ -22,7 +22,7 @@ fn a_restored_topic_has_its_source_from_its_creation_to_its_deletion() {
     let restore = C::RestoreTopic { name, config, labels, placement, now, request, source: "s".to_owned() };
     let bytes = [&[1, 131][..], &Command::Controller(create).encode()[2..], &[1, 0, 0, 0, b's']].concat();
     assert_eq!(Command::Controller(restore.clone()).encode(), bytes);
-    assert_eq!(level::of_command(&bytes), FeatureLevel::V0_2);
+    assert_eq!(level::of_command(&bytes), FeatureLevel::OLDEST);
 
     let mut cluster = Cluster::new();
     let O::TopicCreated { topic, .. } = cluster.apply_twice(restore) else { panic!("no topic") };

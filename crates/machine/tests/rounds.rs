@@ -66,7 +66,7 @@ fn a_checkpoint_follows_the_whole_entry() {
 }
 
 #[test]
-fn a_round_keeps_its_bytes_and_requires_the_level() {
+fn a_round_keeps_its_bytes() {
     let appends = [append(1, 0), Append { max_timestamp: Some(5), ..append(2, 1) }];
     let [first, second] = appends.clone().map(|append| Command::Append(append).encode());
     let bytes = [&[1, 15, 2, 0], &first[1..], &second[1..]].concat();
@@ -74,7 +74,7 @@ fn a_round_keeps_its_bytes_and_requires_the_level() {
     assert_eq!(command.encode(), bytes);
     assert_eq!(Command::encode_round(&[&first, &second]), bytes);
     assert_eq!(Command::decode(&bytes), Ok(command));
-    assert_eq!(level::of_command(&bytes), FeatureLevel::V0_2);
+    assert_eq!(level::of_command(&bytes), FeatureLevel::OLDEST);
 
     let trim = Command::Trim { log_start: Offset(0), now: 0 }.encode();
     for (case, corrupt) in [

@@ -24,21 +24,21 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Variants)]
 pub enum Command {
     /// Places the coordinators, once.
-    #[kind(44, BASE)]
+    #[kind(44, OLDEST)]
     PlaceCoordinators {
         /// The nodes of each coordinator, the preferred leader first.
         placement: Vec<Vec<NodeId>>,
         now: TimestampMs,
     },
     /// The first command of a cluster: its id and the nodes it begins with.
-    #[kind(32, BASE)]
+    #[kind(32, OLDEST)]
     Bootstrap { cluster: ClusterId, nodes: Vec<NodeSpec> },
     /// Registers a node with its store. Refused if the node's id was registered with another store.
-    #[kind(33, BASE)]
+    #[kind(33, OLDEST)]
     RegisterNode { node: NodeSpec, store: StoreId },
     /// Gives a node another store. Each of its replicas is rebuilt under a new generation, unless the store has returned
     /// with an earlier one.
-    #[kind(52, GENERATIONS)]
+    #[kind(52, OLDEST)]
     ReplaceStore {
         node: NodeId,
         store: StoreId,
@@ -48,34 +48,34 @@ pub enum Command {
         replaced_batch: u64,
     },
     /// Adds a node with an empty store, under a new id or that of a removed node. It gets a replica of the controller.
-    #[kind(53, NODES)]
+    #[kind(53, OLDEST)]
     JoinNode { node: NodeSpec, store: StoreId },
     /// Starts or cancels the drain or removal of nodes, or approves nodes that are not members.
-    #[kind(54, NODES)]
+    #[kind(54, OLDEST)]
     SetNodeState { nodes: Vec<NodeId>, state: NodeState },
     /// Completes the removal of a node that has no replicas and no vote. Its store is never accepted again.
-    #[kind(55, NODES)]
+    #[kind(55, OLDEST)]
     RemoveNode { node: NodeId },
     /// Selects the controller's voters. All other nodes keep a replica that does not vote.
-    #[kind(56, NODES)]
+    #[kind(56, OLDEST)]
     PlaceController { voters: Vec<NodeId> },
     /// Starts all of these moves, or none. A manual move pins its shard.
-    #[kind(57, NODES)]
+    #[kind(57, OLDEST)]
     StartMoves { moves: Vec<PlannedMove>, now: TimestampMs },
     /// Allows the balancer to move a shard again.
-    #[kind(58, NODES)]
+    #[kind(58, OLDEST)]
     Unpin { shard: ShardId },
     /// Replaces a damaged replica with a new generation on the same node.
-    #[kind(59, NODES)]
+    #[kind(59, OLDEST)]
     RebuildReplica { shard: ShardId, replica: ReplicaId },
     /// Changes a node's addresses and rack.
-    #[kind(34, BASE)]
+    #[kind(34, OLDEST)]
     UpdateNode { node: NodeSpec },
     /// Removes a node without replicas permanently: its id is never accepted again.
-    #[kind(35, BASE)]
+    #[kind(35, OLDEST)]
     RetireNode { node: NodeId },
     /// Creates a topic. The planner chose the places of its partitions.
-    #[kind(36, BASE)]
+    #[kind(36, OLDEST)]
     CreateTopic {
         name: TopicName,
         config: TopicSettings,
@@ -87,7 +87,7 @@ pub enum Command {
         request: u128,
     },
     /// Like `CreateTopic`, and stores `source` in the [setting](super::topic_restore_setting) of the new topic.
-    #[kind(131, V0_2)]
+    #[kind(131, OLDEST)]
     RestoreTopic {
         name: TopicName,
         config: TopicSettings,
@@ -98,10 +98,10 @@ pub enum Command {
         source: String,
     },
     /// Replaces a topic's settings and labels.
-    #[kind(37, BASE)]
+    #[kind(37, OLDEST)]
     UpdateTopic { topic: TopicId, config: TopicSettings, labels: BTreeMap<String, String> },
     /// Adds partitions at the end.
-    #[kind(38, BASE)]
+    #[kind(38, OLDEST)]
     AddPartitions {
         topic: TopicId,
         /// The number of partitions before. If the topic has these and the new ones already, nothing is
@@ -111,7 +111,7 @@ pub enum Command {
         placement: Vec<Vec<NodeId>>,
     },
     /// Like `AddPartitions`, and records that message IDs may be in the partitions of the count `from` until `until`.
-    #[kind(146, V0_4)]
+    #[kind(146, OLDEST)]
     GrowTopic { topic: TopicId, from: u32, placement: Vec<Vec<NodeId>>, now: TimestampMs, until: TimestampMs },
     /// Sets whether a topic gets further replicas when nodes join.
     #[kind(149, V0_5)]
@@ -120,10 +120,10 @@ pub enum Command {
     #[kind(151, V0_5)]
     MigrateTopics {},
     /// Removes a topic with its partitions.
-    #[kind(39, BASE)]
+    #[kind(39, OLDEST)]
     DeleteTopic { topic: TopicId },
     /// Reorders a partition's replicas. It cannot change their nodes once replicas have generations.
-    #[kind(40, BASE)]
+    #[kind(40, OLDEST)]
     PlaceReplicas {
         shard: ShardId,
         /// The nodes when the change was planned; refused if they have changed since. Absent = not checked.
@@ -132,7 +132,7 @@ pub enum Command {
         replicas: Vec<NodeId>,
     },
     /// Moves a partition or a coordinator to other nodes, which may be more or fewer.
-    #[kind(50, GENERATIONS)]
+    #[kind(50, OLDEST)]
     MoveReplicas {
         shard: ShardId,
         /// The nodes when the move was planned. The command is refused if they have changed since.
@@ -141,31 +141,31 @@ pub enum Command {
         to: Vec<NodeId>,
     },
     /// Records the progress of moves. Outdated reports are ignored.
-    #[kind(51, GENERATIONS)]
+    #[kind(51, OLDEST)]
     ReportMembership { reports: Vec<MembershipReport> },
     /// Allocates a block of producer ids. A repeat allocates another one: the ids of a lost answer stay
     /// unused.
-    #[kind(41, BASE)]
+    #[kind(41, OLDEST)]
     AllocateProducerIds {
         /// From 1 to [`super::PRODUCER_ID_BLOCK_MAX`].
         count: u32,
     },
     /// Raises a feature's level.
-    #[kind(42, BASE)]
+    #[kind(42, OLDEST)]
     SetFeature {
         name: String,
         /// Levels never fall.
         level: u32,
     },
     /// Sets or removes a cluster-wide setting. Only the broker interprets it.
-    #[kind(43, BASE)]
+    #[kind(43, OLDEST)]
     SetSetting {
         name: String,
         /// Absent = the default.
         value: Option<String>,
     },
     /// Makes a token known. Its secret never comes here.
-    #[kind(45, BASE)]
+    #[kind(45, OLDEST)]
     CreateToken {
         id: TokenId,
         /// Who calls with it.
@@ -178,13 +178,13 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Ends a token at once.
-    #[kind(46, BASE)]
+    #[kind(46, OLDEST)]
     RevokeToken { id: TokenId, now: TimestampMs },
     /// Like `RevokeToken`, and erases the token's hash.
     #[kind(152, V0_5)]
     EraseToken { id: TokenId, now: TimestampMs },
     /// Allows a principal more operations on a resource.
-    #[kind(47, BASE)]
+    #[kind(47, OLDEST)]
     Grant {
         /// [`super::EVERYBODY`] = all that authenticate.
         principal: String,
@@ -192,35 +192,35 @@ pub enum Command {
         operations: Operations,
     },
     /// Takes operations on a resource away from a principal. Other rules may still allow them.
-    #[kind(48, BASE)]
+    #[kind(48, OLDEST)]
     Revoke { principal: String, resource: ResourcePattern, operations: Operations },
     /// Limits what a principal uses. A quota without any limit is none.
-    #[kind(49, BASE)]
+    #[kind(49, OLDEST)]
     SetQuota {
         /// [`super::EVERYBODY`] = each that has no quota of its own.
         principal: String,
         quota: Quota,
     },
     /// Adds a version to a subject, unless the subject already has that definition.
-    #[kind(60, SCHEMAS)]
+    #[kind(60, OLDEST)]
     RegisterSchema(Box<Registration>),
     /// Changes the settings of a subject, which need not exist, or the global settings.
-    #[kind(61, SCHEMAS)]
+    #[kind(61, OLDEST)]
     ConfigureSubject { subject: Option<SubjectName>, settings: Vec<SubjectSetting> },
     /// Soft-deletes versions, or permanently removes soft-deleted ones.
-    #[kind(62, SCHEMAS)]
+    #[kind(62, OLDEST)]
     DeleteVersions { subject: SubjectName, versions: BTreeSet<SchemaVersion>, permanent: bool },
     /// Sets the advertised `host:port` of a node's Kafka listener, or removes it.
-    #[kind(63, KAFKA)]
+    #[kind(63, OLDEST)]
     SetKafkaAddress { node: NodeId, address: Option<String> },
     /// Changes the listed limits of a quota, and keeps the others. 0 removes a limit.
-    #[kind(128, V0_2)]
+    #[kind(128, OLDEST)]
     AlterQuota { principal: String, produce_bytes: Option<u64>, fetch_bytes: Option<u64> },
     /// Sets or removes a SCRAM credential.
-    #[kind(129, V0_2)]
+    #[kind(129, OLDEST)]
     SetPassword { principal: String, mechanism: Mechanism, credential: Option<Credential> },
     /// Grants and revokes operations that only Kafka has.
-    #[kind(130, V0_2)]
+    #[kind(130, OLDEST)]
     ChangeKafkaRule {
         principal: String,
         resource: ResourcePattern,
@@ -228,7 +228,7 @@ pub enum Command {
         revoked: KafkaOperations,
     },
     /// Creates a schedule that is first due at `next`, or paused. A repeat with the same `request` succeeds.
-    #[kind(132, V0_2)]
+    #[kind(132, OLDEST)]
     CreateSchedule {
         name: String,
         definition: Arc<ScheduleDefinition>,
@@ -236,7 +236,7 @@ pub enum Command {
         request: u128,
     },
     /// Records a run, a pause or a resumption. Refused unless `created` and `next` are still the schedule's.
-    #[kind(133, V0_2)]
+    #[kind(133, OLDEST)]
     SetScheduleProgress {
         name: String,
         created: LogIndex,
@@ -244,28 +244,28 @@ pub enum Command {
         progress: ScheduleProgress,
     },
     /// Deletes the schedule that this entry created.
-    #[kind(134, V0_2)]
+    #[kind(134, OLDEST)]
     DeleteSchedule { created: LogIndex },
     /// Sets or removes some Kafka configs of a share group. Only the broker interprets them.
-    #[kind(135, V0_2)]
+    #[kind(135, OLDEST)]
     SetGroupConfigs { group: GroupId, values: BTreeMap<String, Option<String>> },
     /// Replaces a queue group's record, unless its revision has changed. A record without topics is deleted.
-    #[kind(136, V0_3)]
+    #[kind(136, OLDEST)]
     SetQueueGroup { group: GroupId, record: Arc<GroupRecord> },
     /// Creates or replaces a schedule with options.
-    #[kind(137, V0_3)]
+    #[kind(137, OLDEST)]
     PutSchedule(Box<PutSchedule>),
     /// Applies all of these changes, or none.
-    #[kind(138, V0_3)]
+    #[kind(138, OLDEST)]
     ChangeAcls(AclChanges),
     /// Changes a quota that may inherit limits, or apply to a client id.
-    #[kind(139, V0_3)]
+    #[kind(139, OLDEST)]
     ChangeQuota(QuotaChange),
     /// Sets a SCRAM credential. Unlike `SetPassword`, it keeps the generation of an existing one.
-    #[kind(145, V0_3)]
+    #[kind(145, OLDEST)]
     PutPassword { principal: String, mechanism: Mechanism, credential: Credential },
     /// Retires the cluster, records the progress of that, or with `None` makes it writable again.
-    #[kind(148, V0_4)]
+    #[kind(148, OLDEST)]
     SetRetirement(Option<super::Retirement>),
 }
 

@@ -4,7 +4,7 @@
 //! behavior of 0.2. It stored the selection as two features, of which the higher one applies.
 
 use super::{Command, Controller};
-use flotilla_types::FeatureLevel;
+use crate::level::QUEUE_RECORDS;
 
 const UNLABELED: &str = "behavior.0.2";
 const LABELED: &str = "behavior.0.3";
@@ -12,7 +12,7 @@ const LABELED: &str = "behavior.0.3";
 impl Controller {
     /// Whether dead-letter topics may lack the labels that their copies require.
     pub fn has_unlabeled_letters(&self) -> bool {
-        self.level() < FeatureLevel::V0_3 || self.feature(UNLABELED) > self.feature(LABELED)
+        self.level() < QUEUE_RECORDS || self.feature(UNLABELED) > self.feature(LABELED)
     }
 
     /// The command that records whether the dead-letter topics have their labels.

@@ -5,7 +5,7 @@ use super::move_records::{Move, MoveReason, PlannedMove};
 use super::outcome::{Outcome, Refusal};
 use super::placement::{self, Replica};
 use super::replica_set::{Member, MemberState, ReplicaSet};
-use flotilla_types::{FeatureLevel, LogIndex, NodeId, ReplicaId, ShardId, TimestampMs, WriteSet};
+use flotilla_types::{LogIndex, NodeId, ReplicaId, ShardId, TimestampMs, WriteSet};
 use std::collections::BTreeMap;
 
 impl Controller {
@@ -124,7 +124,7 @@ impl Controller {
     /// `PlaceReplicas` issues no generations, so it must not change the nodes of a shard once moves are possible.
     pub(super) fn check_same_nodes(&self, shard: ShardId, nodes: &[NodeId]) -> Result<(), Refusal> {
         let has_generations =
-            self.level() >= FeatureLevel::GENERATIONS || self.replica_sets().contains_key(&shard);
+            self.level() >= crate::level::GENERATIONS || self.replica_sets().contains_key(&shard);
         let differs = |current: Vec<NodeId>| {
             current.len() != nodes.len() || current.iter().any(|node| !nodes.contains(node))
         };

@@ -7,9 +7,9 @@ use super::Controller;
 use super::features::CLUSTER_FEATURE;
 use super::node_states::NodeState;
 use super::outcome::Refusal;
+use crate::level::{GENERATIONS, NODES};
 use flotilla_types::{
-    FeatureLevel, Generation, LogIndex, Mutant, NodeId, ProducerId, ReplicaId, ShardId, StoreId, WriteSet,
-    planted,
+    Generation, LogIndex, Mutant, NodeId, ProducerId, ReplicaId, ShardId, StoreId, WriteSet, planted,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,7 @@ impl Controller {
         }
         // The caller stores the whole state as a snapshot.
         let changes = &mut WriteSet::default();
-        let level = self.level().max(FeatureLevel::GENERATIONS);
+        let level = self.level().max(GENERATIONS);
         self.features.set(CLUSTER_FEATURE, level.get(), changes)?;
         if !planted(Mutant::RecoveryReusesIds) {
             self.skip_ids(at, changes);
@@ -58,7 +58,7 @@ impl Controller {
                 self.replace_store(at, (node, placeholder), (None, DECLARED_LOST), changes)?;
             } else {
                 // It joined with a command that is lost, so the cluster had the level that a node's state requires.
-                self.features.set(CLUSTER_FEATURE, level.max(FeatureLevel::NODES).get(), changes)?;
+                self.features.set(CLUSTER_FEATURE, level.max(NODES).get(), changes)?;
                 self.node_states.update(node, changes, |record| {
                     record.state = NodeState::Removed;
                     record.removed_at = Some(at);

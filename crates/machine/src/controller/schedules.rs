@@ -3,7 +3,7 @@
 use super::outcome::{Outcome, Refusal};
 use super::settings::check_name;
 use crate::encoding::{Bad, Field, Reader, fields};
-use crate::level::shared_limit;
+use crate::level::{V0_4, shared_limit};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ const UNIT_BYTES: usize = 1024;
 
 /// The limit for the sum of [`ScheduleDefinition::weight`] in a cluster.
 pub const fn schedules_max(level: FeatureLevel) -> usize {
-    if level.get() >= FeatureLevel::V0_4.get() { SCHEDULES_MAX } else { LEGACY_SCHEDULES_MAX }
+    if level.get() >= V0_4.get() { SCHEDULES_MAX } else { LEGACY_SCHEDULES_MAX }
 }
 
 /// What a schedule produces, and when.
@@ -42,7 +42,7 @@ fields!(ScheduleDefinition { topic, partition, key, value, headers, recurrence, 
 impl ScheduleDefinition {
     /// The number of schedules that this one counts as.
     pub fn weight(&self, level: FeatureLevel) -> usize {
-        if level >= FeatureLevel::V0_4 { self.units() } else { 1 }
+        if level >= V0_4 { self.units() } else { 1 }
     }
 
     fn units(&self) -> usize {
@@ -136,7 +136,7 @@ impl Schedules {
     }
 
     pub fn weight(&self, level: FeatureLevel) -> usize {
-        if level >= FeatureLevel::V0_4 { self.units } else { self.all.len() }
+        if level >= V0_4 { self.units } else { self.all.len() }
     }
 
     fn check_room(&self, added: usize, level: FeatureLevel) -> Result<(), Refusal> {

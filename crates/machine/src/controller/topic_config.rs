@@ -4,9 +4,9 @@
 //! set. A level above the base level is written first. A new setting therefore changes no bytes until it is set.
 
 use crate::encoding::{Bad, Field, Reader};
+use crate::level::BASE;
 use flotilla_types::topic::{
     Cleanup, Entry, KeyHash, Kind, Retention, SETTINGS, Setting, SubjectPatterns, TopicSettings, Value,
-    required_level,
 };
 use flotilla_types::{FeatureLevel, MessageName, SchemaCheck, SchemaFraming, SubjectName};
 use std::time::Duration;
@@ -25,26 +25,45 @@ impl Field for TopicSettings {
     }
 }
 
-/// Returns the level of the settings that follow a `T` in `fields`. Malformed fields have the base level; decoding
+/// Returns the level that the settings after a `T` in `fields` require. Malformed fields have the lowest level; decoding
 /// rejects them.
 pub(crate) fn level_after<T: Field>(fields: &[u8]) -> FeatureLevel {
     let mut reader = Reader::new(fields);
-    T::take(&mut reader).and_then(|_| take_level(&mut reader)).unwrap_or(FeatureLevel::BASE)
+    T::take(&mut reader).and_then(|_| take_level(&mut reader)).unwrap_or(BASE).max(FeatureLevel::OLDEST)
+}
+
+/// The level that introduced a setting, which is part of its encoding. The table does not distinguish levels below the oldest.
+fn introduced_at(setting: &Setting) -> FeatureLevel {
+    match setting.name {
+        "retention" | "retention_bytes" | "max_batch_bytes" | "dedup_window" | "trace_sample_ratio" => BASE,
+        "max_backlog" => FeatureLevel(7),
+        "schema_subject" | "schema_check" => FeatureLevel(8),
+        "cleanup" | "tombstone_retention" | "min_compaction_lag" => FeatureLevel(14),
+        "max_retention_delay"
+        | "schema_framing"
+        | "schema_message"
+        | "schema_extra_subjects"
+        | "local_retention"
+        | "local_retention_bytes"
+        | "archive" => FeatureLevel(15),
+        _ => setting.level,
+    }
 }
 
 /// A duration of 0 is invalid below level 18.
 fn stored_level(entries: &[Entry]) -> FeatureLevel {
     let has_zero = entries.iter().any(|(_, value)| *value == Some(Value::Duration(Duration::ZERO)));
-    required_level(entries).max(if has_zero { FeatureLevel::V0_5 } else { FeatureLevel::BASE })
+    let set = entries.iter().filter(|(_, value)| value.is_some()).map(|(setting, _)| introduced_at(setting));
+    set.chain(has_zero.then_some(FeatureLevel::V0_5)).max().unwrap_or(BASE)
 }
 
 fn put(entries: &[Entry], out: &mut Vec<u8>) {
     let level = stored_level(entries);
-    if level > FeatureLevel::BASE {
+    if level > BASE {
         out.push(LEVEL_MARKER);
         level.get().put(out);
     }
-    for &(_, value) in entries.iter().filter(|(setting, _)| setting.level <= level) {
+    for &(_, value) in entries.iter().filter(|(setting, _)| introduced_at(setting) <= level) {
         value.is_some().put(out);
         match value {
             None => {}
@@ -68,7 +87,7 @@ fn take(table: &'static [Setting], reader: &mut Reader<'_>) -> Result<Vec<Entry>
     let level = take_level(reader)?;
     let mut entries = Vec::with_capacity(table.len());
     for setting in table {
-        let is_set = setting.level <= level && bool::take(reader)?;
+        let is_set = introduced_at(setting) <= level && bool::take(reader)?;
         entries.push((setting, if is_set { Some(take_value(setting.kind, reader)?) } else { None }));
     }
     // A configuration has exactly one encoding.
@@ -77,10 +96,10 @@ fn take(table: &'static [Setting], reader: &mut Reader<'_>) -> Result<Vec<Entry>
 
 fn take_level(reader: &mut Reader<'_>) -> Result<FeatureLevel, Bad> {
     if !reader.skip(LEVEL_MARKER) {
-        return Ok(FeatureLevel::BASE);
+        return Ok(BASE);
     }
     let level = FeatureLevel(u32::take(reader)?);
-    if level > FeatureLevel::BASE { Ok(level) } else { Err(WRONG_LEVEL) }
+    if level > BASE { Ok(level) } else { Err(WRONG_LEVEL) }
 }
 
 fn take_value(kind: Kind, reader: &mut Reader<'_>) -> Result<Value, Bad> {
@@ -172,7 +191,7 @@ mod tests {
     fn a_new_setting_changes_no_bytes_until_it_is_set() {
         assert_eq!(decode(&LATER, &OLD), Ok(entries(None)));
         assert_eq!(encode(&entries(None)), OLD);
-        assert_eq!(levels(&OLD), [FeatureLevel::BASE; 3]);
+        assert_eq!(levels(&OLD), [FeatureLevel::OLDEST; 3]);
     }
 
     #[test]
@@ -186,12 +205,12 @@ mod tests {
     }
 
     #[test]
-    fn cleanup_policies_have_stable_numbers_and_require_their_level() {
+    fn cleanup_policies_have_stable_numbers() {
         for (cleanup, number) in [(Cleanup::Compact, 1), (Cleanup::CompactDelete, 2)] {
             let settings = TopicSettings { cleanup: Some(cleanup), ..TopicSettings::default() };
             let bytes = encode(&settings.entries());
             assert_eq!(TopicSettings::take(&mut Reader::new(&bytes)), Ok(settings));
-            assert_eq!(levels(&bytes), [FeatureLevel::COMPACTION; 3]);
+            assert_eq!(levels(&bytes), [FeatureLevel::OLDEST; 3]);
             let earlier = bytes.strip_suffix(&[1, number, 0, 0]).unwrap();
             let unknown = decode(SETTINGS, &[earlier, &[1, 3, 0, 0][..]].concat());
             assert_eq!(unknown, Err(Bad("a cleanup policy unknown to this build")));
@@ -201,6 +220,6 @@ mod tests {
     #[test]
     fn a_level_that_no_setting_requires_is_rejected() {
         assert_eq!(decode(&LATER, &with_level(NEXT, &[0])), Err(WRONG_LEVEL));
-        assert_eq!(decode(&LATER, &with_level(FeatureLevel::BASE, &[])), Err(WRONG_LEVEL));
+        assert_eq!(decode(&LATER, &with_level(BASE, &[])), Err(WRONG_LEVEL));
     }
 }

@@ -15,22 +15,22 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Variants)]
 pub enum Command {
     /// A client joins, as a new member or again. It reads no partition at this time.
-    #[kind(64, BASE)]
+    #[kind(64, OLDEST)]
     Join(Box<Join>),
     /// Like [`Command::Join`], for a KIP-848 member.
-    #[kind(82, KAFKA_ASSIGNMENT)]
+    #[kind(82, OLDEST)]
     KafkaJoin(Box<Join>, kafka::Profile),
     /// Like [`Command::Resubscribe`], for a KIP-848 member.
-    #[kind(83, KAFKA_ASSIGNMENT)]
+    #[kind(83, OLDEST)]
     KafkaResubscribe(Box<kafka::Resubscribe>, kafka::Profile),
     /// Like [`Command::KafkaJoin`], in a group with classic members.
-    #[kind(84, V0_3)]
+    #[kind(84, OLDEST)]
     Upgrade(Box<mixed::Upgrade>),
     /// A classic member joins a group with KIP-848 members.
-    #[kind(85, V0_3)]
+    #[kind(85, OLDEST)]
     ClassicJoin(Box<mixed::ClassicJoin>),
     /// A member changes its subscription.
-    #[kind(65, BASE)]
+    #[kind(65, OLDEST)]
     Resubscribe {
         group: GroupId,
         member: MemberId,
@@ -42,7 +42,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// A member has revoked the partitions that it had to.
-    #[kind(66, BASE)]
+    #[kind(66, OLDEST)]
     Acknowledge {
         group: GroupId,
         member: MemberId,
@@ -56,7 +56,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// A member leaves. Its partitions are reassigned at once.
-    #[kind(67, BASE)]
+    #[kind(67, OLDEST)]
     Leave {
         group: GroupId,
         member: MemberId,
@@ -67,7 +67,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// A member's timeout has passed. Its partitions are reassigned.
-    #[kind(68, BASE)]
+    #[kind(68, OLDEST)]
     Expire {
         group: GroupId,
         member: MemberId,
@@ -78,7 +78,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Commits offsets, by a member or, if the group is empty, by an administrator.
-    #[kind(69, BASE)]
+    #[kind(69, OLDEST)]
     Commit {
         /// Created if it does not exist, unless a member commits.
         group: GroupId,
@@ -92,7 +92,7 @@ pub enum Command {
     },
     /// Commits offsets within a transaction that the group has joined: they count when the transaction
     /// commits.
-    #[kind(75, BASE)]
+    #[kind(75, OLDEST)]
     CommitPending {
         /// Created if it does not exist, unless a member commits.
         group: GroupId,
@@ -109,7 +109,7 @@ pub enum Command {
     },
     /// Commits or aborts a transaction that the group has joined. Its coordinator may send this several
     /// times.
-    #[kind(76, BASE)]
+    #[kind(76, OLDEST)]
     EndTransaction {
         group: GroupId,
         producer: ProducerId,
@@ -119,10 +119,10 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Moves offsets, even in a group with members, which then read their positions again.
-    #[kind(70, BASE)]
+    #[kind(70, OLDEST)]
     Seek { group: GroupId, offsets: Vec<OffsetCommit>, now: TimestampMs },
     /// Replaces the group's own settings.
-    #[kind(71, BASE)]
+    #[kind(71, OLDEST)]
     Configure {
         group: GroupId,
         /// The end of the pause. Only the broker reads it.
@@ -130,7 +130,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Sets or removes the group's filter. Every member receives its assignment again.
-    #[kind(79, FILTERS)]
+    #[kind(79, OLDEST)]
     SetFilter {
         group: GroupId,
         /// The canonical text, which the state machine does not parse.
@@ -140,10 +140,10 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Sets the filter that a first member requests. Has no effect on a group with members, offsets or a filter.
-    #[kind(80, FILTERS)]
+    #[kind(80, OLDEST)]
     InitFilter { group: GroupId, filter: String, now: TimestampMs },
     /// Removes a group with its offsets.
-    #[kind(72, BASE)]
+    #[kind(72, OLDEST)]
     Delete {
         group: GroupId,
         /// Delete it even if it has members, which are then fenced.
@@ -151,14 +151,14 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Topics were created, deleted or have grown, or patterns match other topics than before.
-    #[kind(73, BASE)]
+    #[kind(73, OLDEST)]
     TopicsChanged {
         /// The leader's present metadata.
         metadata: TopicMetadata,
         now: TimestampMs,
     },
     /// Forgets groups that have been empty for too long, a bounded number at once.
-    #[kind(74, BASE)]
+    #[kind(74, OLDEST)]
     ExpireOffsets {
         /// Groups without members for longer than this are forgotten, in milliseconds.
         retention_ms: u64,
@@ -166,14 +166,14 @@ pub enum Command {
     },
     /// Notes topics with offsets to which no member of the group subscribes any more, and forgets the offsets
     /// if that has been so for too long; a bounded number at once.
-    #[kind(77, BASE)]
+    #[kind(77, OLDEST)]
     ExpireTopics {
         /// Offsets are forgotten after this, in milliseconds.
         retention_ms: u64,
         now: TimestampMs,
     },
     /// Removes a group's offsets of a topic that no member subscribes to.
-    #[kind(78, BASE)]
+    #[kind(78, OLDEST)]
     DeleteOffsets {
         group: GroupId,
         topic: TopicId,
@@ -182,10 +182,10 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Like `CommitPending`, for a Kafka producer.
-    #[kind(106, KAFKA_TRANSACTIONS)]
+    #[kind(106, OLDEST)]
     CommitKafkaPending { group: GroupId, commit: Box<classic::PendingCommit>, now: TimestampMs },
     /// A request of Kafka's classic group protocol.
-    #[kind(81, KAFKA_GROUPS)]
+    #[kind(81, OLDEST)]
     Classic { group: GroupId, request: Box<classic::Request>, now: TimestampMs },
 }
 

@@ -15,9 +15,9 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Variants)]
 pub enum Command {
     /// Settlements of many workers, and what the leader decided in their place.
-    #[kind(147, V0_4, if needs_level_17)]
-    #[kind(126, V0_3, if needs_tracking)]
-    #[kind(112, BASE)]
+    #[kind(147, OLDEST, if needs_level_17)]
+    #[kind(126, OLDEST, if needs_tracking)]
+    #[kind(112, OLDEST)]
     Settle {
         group: GroupId,
         /// Each is decided by itself, in this order.
@@ -28,13 +28,13 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Stores settlements that take effect when their transaction commits.
-    #[kind(122, SETTLEMENTS)]
+    #[kind(122, OLDEST)]
     Stage(Box<Stage>),
     /// Moves jobs between memory and the store.
-    #[kind(127, V0_4)]
+    #[kind(127, OLDEST)]
     Park(Box<Park>),
     /// Makes a group that is not there, which begins with the first record that is kept.
-    #[kind(113, BASE)]
+    #[kind(113, OLDEST)]
     Configure {
         group: GroupId,
         /// From now on; absent = as it is, or the defaults.
@@ -43,14 +43,14 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Forgets all that is known of a group.
-    #[kind(114, BASE)]
+    #[kind(114, OLDEST)]
     Delete {
         group: GroupId,
         /// The leader's clock.
         now: TimestampMs,
     },
     /// Pauses or resumes a group. The leader enforces the pause; settlements are still accepted.
-    #[kind(115, QUEUE_CONTROL)]
+    #[kind(115, OLDEST)]
     Pause {
         group: GroupId,
         /// The end of the pause, in cluster time. `None` resumes the group.
@@ -59,7 +59,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Creates a group that is paused in its other partitions. Has no effect if the group exists.
-    #[kind(116, QUEUE_CONTROL)]
+    #[kind(116, OLDEST)]
     CreatePaused {
         group: GroupId,
         policy: Policy,
@@ -69,7 +69,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Settles all records below an offset. Pending dead letters are not affected.
-    #[kind(117, QUEUE_CONTROL)]
+    #[kind(117, OLDEST)]
     Seek {
         group: GroupId,
         /// The offset, which is clamped to the log.
@@ -81,7 +81,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Dead-letters expired records that were never delivered. Unlike a settlement, it does not advance the reach.
-    #[kind(118, QUEUE_CONTROL)]
+    #[kind(118, OLDEST)]
     Expire {
         group: GroupId,
         /// The records. Each has its own result.
@@ -90,7 +90,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Creates a group with its settings, so that it never delivers without them. Has no effect if the group exists.
-    #[kind(119, FILTERS)]
+    #[kind(119, OLDEST)]
     Create {
         group: GroupId,
         settings: Settings,
@@ -101,7 +101,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Changes some settings of a group.
-    #[kind(120, FILTERS)]
+    #[kind(120, OLDEST)]
     Update {
         group: GroupId,
         /// The new values.
@@ -110,7 +110,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Settles records that the group's filter excludes. Has no effect if the filter has changed.
-    #[kind(121, FILTERS)]
+    #[kind(121, OLDEST)]
     Skip {
         group: GroupId,
         /// [`super::filter_hash`] of the filter that the leader evaluated.
@@ -124,7 +124,7 @@ pub enum Command {
     #[kind(150, V0_5)]
     Drop { group: GroupId, created: LogIndex, ranges: Vec<(Offset, Offset)>, now: TimestampMs },
     /// Settles records that a caller has cancelled. Has no effect if the group was recreated or rewound.
-    #[kind(123, V0_2)]
+    #[kind(123, OLDEST)]
     Cancel {
         group: GroupId,
         /// [`super::Queue::created`] when the leader selected the records.
@@ -136,7 +136,7 @@ pub enum Command {
     },
     /// Creates a group or replaces its definition, and starts its [`super::Tracking`]. From feature level 16, it replaces
     /// all other commands that create, configure or pause a user's group.
-    #[kind(125, V0_3)]
+    #[kind(125, OLDEST)]
     Define {
         group: GroupId,
         definition: Box<Definition>,
@@ -146,7 +146,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Like `Create`, for a group that starts at an offset.
-    #[kind(124, V0_2)]
+    #[kind(124, OLDEST)]
     CreateAt {
         group: GroupId,
         settings: Settings,

@@ -26,7 +26,7 @@ use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, RowKind};
 use bytes::Bytes;
-use flotilla_types::{FeatureLevel, GroupId, JobWrite, LogIndex, Offset, TimestampMs, WriteSet};
+use flotilla_types::{GroupId, JobWrite, LogIndex, Offset, TimestampMs, WriteSet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -336,7 +336,7 @@ impl Queue {
         self.end_lease(step, (offset, &mut record), how, touched);
         match how {
             End::Acknowledged => {
-                if step.level >= FeatureLevel::V0_4 && record.crashes() > 0 {
+                if step.level >= crate::level::V0_4 && record.crashes() > 0 {
                     self.add_fate((offset, offset.next()), Fate::Finished(delivery), touched);
                 }
                 self.close((offset, offset.next()), touched);

@@ -12,7 +12,7 @@ pub(crate) fn settings_level_after<T: Field>(fields: &[u8]) -> FeatureLevel {
     let mut reader = Reader::new(fields);
     let settings: Vec<Setting> =
         T::take(&mut reader).and_then(|_| Field::take(&mut reader)).unwrap_or_default();
-    settings.iter().map(Setting::level).max().unwrap_or(FeatureLevel::FILTERS)
+    settings.iter().map(Setting::level).max().unwrap_or(FeatureLevel::OLDEST)
 }
 
 /// Identifies the filter in a [`super::Command::Skip`].

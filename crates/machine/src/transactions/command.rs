@@ -13,13 +13,13 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, PartialEq, Eq, Variants)]
 pub enum Command {
     /// A producer asks for the identity of this id.
-    #[kind(96, BASE)]
+    #[kind(96, OLDEST)]
     Init(Box<Init>),
     /// Like `Init`, for a Kafka producer.
-    #[kind(105, KAFKA_TRANSACTIONS)]
+    #[kind(105, OLDEST)]
     InitKafka(Box<Init>),
     /// Partitions and groups join the transaction of this epoch, which begins with the first of them.
-    #[kind(97, BASE)]
+    #[kind(97, OLDEST)]
     Join {
         id: TransactionalId,
         producer: ProducerId,
@@ -31,10 +31,10 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Joins the partitions of a request's queue settlements, and blocks the commit until the request is confirmed.
-    #[kind(103, SETTLEMENTS)]
+    #[kind(103, OLDEST)]
     RegisterSettlements(Box<Registration>),
     /// The partitions have accepted all settlements of a registered request.
-    #[kind(104, SETTLEMENTS)]
+    #[kind(104, OLDEST)]
     ConfirmSettlements {
         id: TransactionalId,
         producer: ProducerId,
@@ -43,10 +43,10 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Its producer ends the transaction of this epoch.
-    #[kind(98, BASE)]
+    #[kind(98, OLDEST)]
     End { id: TransactionalId, producer: ProducerId, epoch: ProducerEpoch, commit: bool, now: TimestampMs },
     /// The leader has waited for the end of this epoch's transaction for too long, by its own clock.
-    #[kind(99, BASE)]
+    #[kind(99, OLDEST)]
     TimeOut {
         id: TransactionalId,
         /// The transaction's epoch when the leader decided.
@@ -54,13 +54,13 @@ pub enum Command {
         now: TimestampMs,
     },
     /// An operator aborts the open transaction.
-    #[kind(100, BASE)]
+    #[kind(100, OLDEST)]
     Abort { id: TransactionalId, now: TimestampMs },
     /// Like `Abort`, but only if the open transaction has this producer and epoch.
-    #[kind(111, KAFKA_GROUPS)]
+    #[kind(111, OLDEST)]
     AbortEpoch { id: TransactionalId, producer: ProducerId, epoch: ProducerEpoch, now: TimestampMs },
     /// These partitions and groups have the marker of a transaction, or do not exist any more.
-    #[kind(101, BASE)]
+    #[kind(101, OLDEST)]
     Settled {
         id: TransactionalId,
         /// The epoch of the transaction that ended.
@@ -70,7 +70,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Completes a transaction whose markers are all written, and then applies `next`, which has another kind.
-    #[kind(107, V0_3)]
+    #[kind(107, OLDEST)]
     CompleteAndApply {
         id: TransactionalId,
         producer: ProducerId,
@@ -79,7 +79,7 @@ pub enum Command {
         next: Box<Command>,
     },
     /// Forgets ids that were idle for too long, a bounded number at once.
-    #[kind(102, BASE)]
+    #[kind(102, OLDEST)]
     Forget {
         /// Ids that were idle for longer than this are forgotten, in milliseconds.
         retention_ms: u64,

@@ -488,7 +488,7 @@ fn commands_and_rows_keep_their_bytes() {
         assert_hex(&bytes, &format!("01 51 0100000067 {fields} 0000000000000000"));
         assert_eq!(
             (Entry::decode(&bytes).unwrap(), level::of_command(&bytes)),
-            (entry, FeatureLevel::KAFKA_GROUPS)
+            (entry, FeatureLevel::OLDEST)
         );
     }
     let mut world = World::new();

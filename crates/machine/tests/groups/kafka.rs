@@ -64,7 +64,7 @@ fn commands_keep_their_bytes() {
         let entry = Entry::Group(command);
         let bytes = entry.encode();
         assert_hex(&bytes, &expected);
-        assert_eq!(level::of_command(&bytes), FeatureLevel::KAFKA_ASSIGNMENT);
+        assert_eq!(level::of_command(&bytes), FeatureLevel::OLDEST);
         assert_eq!(Entry::decode(&bytes).unwrap(), entry);
     }
 }

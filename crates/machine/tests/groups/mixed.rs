@@ -76,7 +76,10 @@ fn commands_and_rows_keep_their_bytes() {
         let entry = Entry::Group(command);
         let bytes = entry.encode();
         assert_hex(&bytes, &expected);
-        assert_eq!((level::of_command(&bytes), Entry::decode(&bytes).unwrap()), (FeatureLevel::V0_3, entry));
+        assert_eq!(
+            (level::of_command(&bytes), Entry::decode(&bytes).unwrap()),
+            (FeatureLevel::OLDEST, entry)
+        );
     }
     let mut world = World::new();
     world.apply(Command::KafkaJoin(Box::new(join(9)), kafka::Profile::default())).unwrap();

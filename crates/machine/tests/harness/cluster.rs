@@ -6,9 +6,7 @@ use flotilla_machine::controller::{
 };
 use flotilla_machine::{Command, Kind, Outcome, Shard};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{
-    ClusterId, FeatureLevel, Generation, LogIndex, NodeId, ReplicaId, ShardId, StoreId, TopicName,
-};
+use flotilla_types::{ClusterId, Generation, LogIndex, NodeId, ReplicaId, ShardId, StoreId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const PARTITION: ShardId = ShardId::FIRST_PARTITION;
@@ -45,7 +43,7 @@ impl Cluster {
         cluster.apply(C::Bootstrap { cluster: ClusterId::from_number(1), nodes: specs });
         cluster.apply(C::SetFeature {
             name: CLUSTER_FEATURE.to_owned(),
-            level: FeatureLevel::GENERATIONS.get(),
+            level: flotilla_machine::level::GENERATIONS.get(),
         });
         cluster.apply(C::RegisterNode { node: spec(NodeId(2)), store: store(1) });
         cluster.apply(C::PlaceCoordinators { placement: vec![nodes(&[1, 2, 3])], now: 0 });
@@ -96,7 +94,10 @@ impl Cluster {
     /// The same cluster at the feature level at which nodes can change.
     pub fn with_node_changes() -> Self {
         let mut cluster = Self::new();
-        cluster.apply(C::SetFeature { name: CLUSTER_FEATURE.to_owned(), level: FeatureLevel::NODES.get() });
+        cluster.apply(C::SetFeature {
+            name: CLUSTER_FEATURE.to_owned(),
+            level: flotilla_machine::level::NODES.get(),
+        });
         cluster
     }
 

@@ -95,7 +95,7 @@ fn from_level_17_no_limit_refuses_the_result_of_a_worker() {
         (rejected_at(Some(0)), 5),
     ];
     let is_full = |refusal: Option<&Refusal>| matches!(refusal, Some(Refusal::Full { .. }));
-    for level in [FeatureLevel::V0_3, FeatureLevel::V0_4] {
+    for level in [FeatureLevel(16), FeatureLevel(17)] {
         apply(&mut full, &Entry::AdoptLevel(level));
         for (offset, (how, max_deliveries)) in (free + 10..).step_by(4).zip(&results) {
             let policy = Some(Policy { max_deliveries: *max_deliveries, ..Policy::default() });
@@ -106,7 +106,7 @@ fn from_level_17_no_limit_refuses_the_result_of_a_worker() {
                 panic!("{how:?}")
             };
             for refusal in [settled, staged.remove(0).err()] {
-                let expected = level == FeatureLevel::V0_3;
+                let expected = level == FeatureLevel(16);
                 assert_eq!((refusal.is_some(), is_full(refusal.as_ref())), (expected, expected), "{how:?}");
             }
         }

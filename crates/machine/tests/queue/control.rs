@@ -22,7 +22,7 @@ fn expire(offsets: &[u64]) -> Command {
 }
 
 #[test]
-fn encodings_are_stable_and_require_level_5() {
+fn encodings_are_stable() {
     let number = |value: u64| value.to_le_bytes().to_vec();
     let configure = Command::Configure { group: group(), policy: Some(Policy::default()), now: 2 };
     let configure = Entry::Queue(configure).encode();
@@ -36,7 +36,7 @@ fn encodings_are_stable_and_require_level_5() {
         let command = Entry::Queue(command);
         let expected = [vec![1, kind, 1, 0, 0, 0, b'g'], fields.concat(), number(2)].concat();
         assert_eq!(command.encode().to_vec(), expected);
-        assert_eq!(level::of_command(&expected), FeatureLevel(5));
+        assert_eq!(level::of_command(&expected), FeatureLevel::OLDEST);
         assert_eq!(Entry::decode(&expected), Ok(command));
     }
     let mut world = World::new(1, Policy::default());

@@ -361,7 +361,7 @@ fn the_commands_and_rows_of_parked_jobs_keep_their_bytes_and_their_level() {
         let bytes = command.encode();
         assert_eq!(
             (Entry::decode(&bytes).as_ref(), of_command(&bytes)),
-            (Ok(command), flotilla_types::FeatureLevel::V0_4)
+            (Ok(command), flotilla_types::FeatureLevel::OLDEST)
         );
         writeln!(text, "command {} {}", bytes[1], hex(&bytes)).unwrap();
     }

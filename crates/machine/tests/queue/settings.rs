@@ -23,33 +23,31 @@ fn skip(filter_hash: u64, from: u64, to: u64) -> Command {
 }
 
 #[test]
-fn encodings_are_stable_and_require_their_level() {
+fn encodings_are_stable() {
     let number = |value: u64| value.to_le_bytes().to_vec();
     let configure = Command::Configure { group: group(), policy: Some(Policy::default()), now: 2 };
     let configure = Entry::Queue(configure).encode();
     let policy = configure[8..configure.len() - 8].to_vec();
     let one = || vec![1, 0, 0, 0];
-    for (command, kind, required, fields) in [
-        (create(filter("f")), 119, 6, vec![one(), vec![1, 1], one(), vec![b'f'], policy.clone(), vec![0]]),
-        (update(Setting::Filter(None)), 120, 6, vec![one(), vec![1, 0]]),
+    for (command, kind, fields) in [
+        (create(filter("f")), 119, vec![one(), vec![1, 1], one(), vec![b'f'], policy.clone(), vec![0]]),
+        (update(Setting::Filter(None)), 120, vec![one(), vec![1, 0]]),
         (
             update(Setting::MaxRate("9/m".parse().ok())),
             120,
-            7,
             vec![one(), vec![2, 1, 9, 0, 0, 0], number(60), vec![0; 4]],
         ),
         (
             create(Setting::Canary("1%".parse().ok())),
             119,
-            7,
             vec![one(), vec![3, 1, 100, 0, 0, 0], policy, vec![0]],
         ),
-        (skip(9, 3, 5), 121, 6, vec![number(9), one(), number(3), number(5)]),
+        (skip(9, 3, 5), 121, vec![number(9), one(), number(3), number(5)]),
     ] {
         let command = Entry::Queue(command);
         let expected = [vec![1, kind, 1, 0, 0, 0, b'g'], fields.concat(), number(2)].concat();
         assert_eq!(command.encode().to_vec(), expected);
-        assert_eq!(level::of_command(&expected), FeatureLevel(required));
+        assert_eq!(level::of_command(&expected), FeatureLevel::OLDEST);
         assert_eq!(Entry::decode(&expected), Ok(command));
     }
 }

@@ -161,7 +161,7 @@ fn the_command_and_the_row_keep_their_bytes() {
          00";
     let encoded = Entry::Queue(stage((5, 0), 1..2, &End::Acknowledged)).encode();
     assert_eq!(hex(&encoded), COMMAND);
-    assert_eq!(level::of_command(&encoded), FeatureLevel::SETTLEMENTS);
+    assert_eq!(level::of_command(&encoded), FeatureLevel::OLDEST);
     let (key, value) = world_with(&End::Acknowledged).partition.shard.rows().pop().unwrap();
     assert_eq!(hex(&key), "7067000000000000000001");
     assert_eq!(hex(&value), "0105000000000000000107000000000000008403000000000000");

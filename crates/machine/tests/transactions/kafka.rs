@@ -150,7 +150,7 @@ fn sequences_continue_across_markers_until_the_kafka_epoch_changes() {
 }
 
 #[test]
-fn new_commands_and_rows_keep_their_bytes_and_require_the_level() {
+fn new_commands_and_rows_keep_their_bytes() {
     let (me, seven) = (identity(7, 0), &7_u64.to_le_bytes()[..]);
     let name: &[u8] = &[1, 0, 0, 0, b't'];
     let commit = Box::new(classic::PendingCommit {
@@ -174,7 +174,7 @@ fn new_commands_and_rows_keep_their_bytes_and_require_the_level() {
     for (command, prefix) in prefixes {
         let bytes = command.encode();
         assert!(bytes.starts_with(&prefix.concat()), "{command:?}");
-        assert_eq!(level::of_command(&bytes), FeatureLevel::KAFKA_TRANSACTIONS);
+        assert_eq!(level::of_command(&bytes), FeatureLevel::OLDEST);
     }
     let mut world = World::new();
     init(&mut world, Some(me)).unwrap();

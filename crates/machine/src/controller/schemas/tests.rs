@@ -2,11 +2,10 @@
 
 use super::*;
 use crate::controller::{Command, Controller, NodeSpec, Outcome};
-use crate::level;
 use crate::row::Row;
 use bytes::Bytes;
 use flotilla_types::schema::SubjectSetting;
-use flotilla_types::{ClusterId, FeatureLevel, NodeId, TopicName, WriteSet};
+use flotilla_types::{ClusterId, NodeId, TopicName, WriteSet};
 
 #[derive(Default)]
 struct Fixture {
@@ -32,9 +31,7 @@ impl Fixture {
         let (before, mut changes) = (self.controller.clone(), WriteSet::default());
         let result = self.controller.dispatch(LogIndex(self.index), &command, &mut changes);
         let command = crate::Command::Controller(command);
-        assert_eq!(level::of_command(&command.encode()), FeatureLevel::SCHEMAS);
         assert_eq!(crate::Command::decode(&command.encode()), Ok(command));
-        assert!(changes.is_empty() || level::of_changes(&changes) == FeatureLevel::SCHEMAS);
         assert!(result.is_ok() || (changes.is_empty() && self.controller == before));
         for write in changes.state.into_iter().filter(|write| (46..=49).contains(&write.key[0])) {
             match write.value {
@@ -224,13 +221,6 @@ fn only_permanent_deletion_frees_space() {
         f.delete("a", 1, permanent).unwrap();
     }
     assert_eq!(f.propose(second), Ok((2, 1)));
-}
-
-#[test]
-fn acls_of_subjects_have_the_level_of_the_registry() {
-    let (resource, operations) = ("subject:a*".parse().unwrap(), "read".parse().unwrap());
-    let grant = Command::Grant { principal: "billing".into(), resource, operations };
-    assert_eq!(Fixture::new().apply(grant), Ok(Outcome::AccessSet));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use flotilla_types::{FeatureLevel, Offset};
 
 /// Whether a partition of this level can refuse a worker's result for lack of room.
 pub fn limits_results(level: FeatureLevel) -> bool {
-    level < FeatureLevel::V0_4
+    level < crate::level::V0_4
 }
 
 impl Queue {

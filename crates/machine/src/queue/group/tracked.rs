@@ -5,7 +5,7 @@ use crate::queue::runs::Run;
 use crate::queue::{
     End, Fate, LEASE_EXPIRED, Lease, Outcome, Record, Refusal, Settled, Step, Tracking, is_crash,
 };
-use flotilla_types::{FeatureLevel, LogIndex, Offset, TimestampMs};
+use flotilla_types::{LogIndex, Offset, TimestampMs};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -103,7 +103,7 @@ impl Queue {
     ) {
         let has_expired =
             matches!(how, End::Failed { reason, .. } | End::Suspected { reason } if reason == LEASE_EXPIRED);
-        let is_kept = has_expired && step.level >= FeatureLevel::V0_4 && self.tracking.is_some();
+        let is_kept = has_expired && step.level >= crate::level::V0_4 && self.tracking.is_some();
         record.expired = is_kept.then_some(record.since);
         match how {
             _ if self.tracking.is_none() => {}
