@@ -10,6 +10,9 @@ use std::time::Duration;
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
 
+/// Threads for flushing and compacting.
+pub const BACKGROUND_JOBS: u32 = 2;
+
 /// The table `[store]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
@@ -34,28 +37,17 @@ pub struct Config {
     /// the maximum batch size.
     #[setting(default = "64MiB")]
     pub queue_max_bytes: ByteSize,
-    /// How long applied changes wait to share a commit with log entries before they are committed separately. At most
-    /// 1s.
-    #[setting(default = "20ms", advanced)]
-    #[serde(with = "flotilla_types::duration")]
-    pub apply_wait_max: Duration,
     /// The process exits if an fsync or another disk operation takes longer, so that other nodes take over and a
     /// supervisor restarts this one. Between 1s and 10m.
     #[setting(default = "60s")]
     #[serde(with = "flotilla_types::duration")]
     pub sync_timeout: Duration,
-    /// Threads for flushing and compacting. Between 1 and 64.
-    #[setting(default = 2, advanced)]
-    pub background_jobs: u32,
     /// Size of a segment. Smaller files free space sooner, larger ones need fewer open files. At least 1MiB.
     #[setting(default = "128MiB")]
     pub blob_file_bytes: ByteSize,
     /// Payloads of at least this size are stored in segments, so that compaction moves only their rows. At least 1.
     #[setting(default = "512B", advanced)]
     pub blob_min_bytes: ByteSize,
-    /// Has no effect, and is accepted so that older configurations stay valid. At most 100.
-    #[setting(default = 25)]
-    pub blob_gc_percent: u8,
     /// Interval between checks for purged space that rewriting a file can free. At most 1h.
     #[setting(default = "10s", advanced)]
     #[serde(with = "flotilla_types::duration")]
@@ -86,21 +78,11 @@ impl Config {
         }
         let queue = self.queue_max_bytes;
         require("store.queue_max_bytes", queue.0 <= 1 << 30, || format!("{queue} is more than 1GiB"))?;
-        let wait = self.apply_wait_max;
-        require("store.apply_wait_max", wait <= Duration::from_secs(1), || {
-            format!("{wait:?} is more than 1s")
-        })?;
         let sync = self.sync_timeout;
         let bounds = Duration::from_secs(1)..=Duration::from_secs(600);
         require("store.sync_timeout", bounds.contains(&sync), || {
             format!("{sync:?} is not between 1s and 10m")
         })?;
-        let jobs = self.background_jobs;
-        require("store.background_jobs", (1..=64).contains(&jobs), || {
-            format!("{jobs} is not between 1 and 64")
-        })?;
-        let percent = self.blob_gc_percent;
-        require("store.blob_gc_percent", percent <= 100, || format!("{percent} is more than 100"))?;
         let pause = self.compaction_pause;
         require("store.compaction_pause", pause <= Duration::from_secs(3600), || {
             format!("{pause:?} is more than 1h")

@@ -96,7 +96,7 @@ fn options(config: &Config, access: Access) -> Options {
     options.set_max_total_wal_size(config.wal_max_bytes.0);
     // Hands dirty pages to the disk steadily instead of all at a file's end, where they would delay syncs.
     options.set_bytes_per_sync(1 << 20);
-    options.set_max_background_jobs(config.background_jobs as i32);
+    options.set_max_background_jobs(crate::BACKGROUND_JOBS as i32);
     options.set_max_open_files(config.files_open_max as i32);
     options.set_db_write_buffer_size(0);
     // RocksDB's own log: small, few and quiet.

@@ -30,9 +30,10 @@ pub enum BadIdentity {
 }
 
 impl Identity {
-    /// The format of a new directory, and of feature level 0; each further level adds one. In format 1 the slots
-    /// of the marker share a block; it stays readable. From format 3 on there are segments.
-    pub const FORMAT: u32 = 3;
+    /// The format of a new directory. An older directory is migrated to it when it opens.
+    pub const FORMAT: u32 = Self::format_of(FeatureLevel::OLDEST);
+    /// A feature level's format is its number plus this.
+    const LEVEL_OFFSET: u32 = 3;
     pub const ENCODED_LEN: usize = 52;
     const MAGIC: [u8; 8] = *b"flotilla";
 
@@ -43,12 +44,12 @@ impl Identity {
 
     /// The disk format of a feature level.
     pub const fn format_of(level: FeatureLevel) -> u32 {
-        Self::FORMAT + level.get()
+        Self::LEVEL_OFFSET + level.get()
     }
 
     /// The feature level of this format.
     pub const fn level(&self) -> FeatureLevel {
-        FeatureLevel(self.format.saturating_sub(Self::FORMAT))
+        FeatureLevel(self.format.saturating_sub(Self::LEVEL_OFFSET))
     }
 
     /// Magic, format, node, cluster, store, then the CRC32C of all these; numbers little-endian.

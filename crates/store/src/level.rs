@@ -41,6 +41,7 @@ impl std::fmt::Debug for NodeLevel {
 
 impl NodeLevel {
     pub(crate) fn new(supported: LevelRange, current: FeatureLevel, save: Save) -> Arc<Self> {
+        assert!(current >= supported.min, "an older format is migrated when it opens");
         assert!(current <= supported.max, "a build opens only the formats that it supports");
         Arc::new(Self { supported, current: watch::Sender::new(current), save: Mutex::new(save) })
     }
@@ -87,22 +88,22 @@ impl NodeLevel {
 mod tests {
     use super::*;
 
-    const RANGE: LevelRange = LevelRange::up_to(FeatureLevel(2));
+    const RANGE: LevelRange = LevelRange::up_to(FeatureLevel(19));
 
     #[test]
     fn the_level_never_falls_and_stays_within_the_supported_range() {
-        let level = NodeLevel::in_memory(RANGE, FeatureLevel(0));
-        assert_eq!(level.raise(FeatureLevel(2)), Ok(()));
-        assert_eq!(level.raise(FeatureLevel(1)), Ok(()));
-        assert!(matches!(level.raise(FeatureLevel(3)), Err(RaiseError::Unsupported { .. })));
-        assert_eq!(level.current(), FeatureLevel(2));
+        let level = NodeLevel::in_memory(RANGE, FeatureLevel(17));
+        assert_eq!(level.raise(FeatureLevel(19)), Ok(()));
+        assert_eq!(level.raise(FeatureLevel(18)), Ok(()));
+        assert!(matches!(level.raise(FeatureLevel(20)), Err(RaiseError::Unsupported { .. })));
+        assert_eq!(level.current(), FeatureLevel(19));
     }
 
     #[test]
     fn a_level_that_cannot_be_stored_is_not_used() {
-        let level = NodeLevel::new(RANGE, FeatureLevel(0), Box::new(|_| Err("no space".to_owned())));
-        let error = level.raise(FeatureLevel(1)).unwrap_err();
-        assert_eq!(error.to_string(), "cannot store feature level 1: no space");
-        assert_eq!(level.current(), FeatureLevel(0));
+        let level = NodeLevel::new(RANGE, FeatureLevel(17), Box::new(|_| Err("no space".to_owned())));
+        let error = level.raise(FeatureLevel(18)).unwrap_err();
+        assert_eq!(error.to_string(), "cannot store feature level 18: no space");
+        assert_eq!(level.current(), FeatureLevel(17));
     }
 }

@@ -95,7 +95,7 @@ pub mod write;
 
 pub use bucket::{Bucket, BucketError, MemoryBucket, PutMode};
 pub use chunks::{ChunkCopy, ChunkError, ChunkReader, ChunkWriter, Chunks};
-pub use config::Config;
+pub use config::{BACKGROUND_JOBS, Config};
 pub use error::{OpenError, ReadError, WriteError};
 pub use identity::Identity;
 pub use interface::{

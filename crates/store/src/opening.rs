@@ -56,6 +56,13 @@ impl Expected {
         !self.path.exists() || directory::holds_nothing_foreign(&self.path).unwrap_or(false)
     }
 
+    /// The format of the store, if opening would migrate it. Changes nothing in the directory. Read errors are left to the
+    /// opening of the store.
+    pub fn older_format(&self) -> Option<u32> {
+        let identity = Identity::decode(&fs::read(self.path.join("identity")).ok()?).ok()?;
+        (identity.format < Identity::FORMAT).then_some(identity.format)
+    }
+
     /// The id that was reserved for a store that is not complete yet. Read errors are left to the opening of the store.
     pub fn reserved_store_id(&self) -> Option<StoreId> {
         let bytes = fs::read(self.path.join("identity.unfinished")).ok()?;
@@ -163,7 +170,7 @@ fn check_and_open(
         Err(why) if why.may_pass() => return Err(not_now(&why)),
         Err(why) => return quarantine(Some(identity), why),
     };
-    let identity = watchdog.watch("a write of the identity", || raise_format(&directory, identity))?;
+    let identity = watchdog.watch("a write of the identity", || migrate(&directory, identity))?;
     ballast::keep(&directory, config.ballast_max_bytes.0);
     tracing::info!(%identity, batch = sound.number, "the store is open");
     let Checked { tails, segments, number, .. } = sound;
@@ -207,14 +214,15 @@ pub(crate) fn check_identity(found: &Identity, expected: &Expected) -> Result<()
     Ok(())
 }
 
-/// Raises formats from before segments to that of feature level 0. Later formats follow the feature level.
-fn raise_format(directory: &Directory, identity: Identity) -> Result<Identity, OpenError> {
+/// Raises an older format to [`Identity::FORMAT`], so that older builds refuse the directory. Its other files stay readable
+/// as they are. The identity is replaced atomically, so a crash leaves either format.
+fn migrate(directory: &Directory, identity: Identity) -> Result<Identity, OpenError> {
     if identity.format >= Identity::FORMAT {
         return Ok(identity);
     }
     let raised = Identity { format: Identity::FORMAT, ..identity };
     directory::write_durably(&directory.identity(), &raised.encode())?;
-    tracing::info!(from = identity.format, to = raised.format, "upgraded the format of the data directory");
+    tracing::info!(from = identity.format, to = raised.format, "migrated the data directory");
     Ok(raised)
 }
 

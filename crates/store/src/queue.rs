@@ -9,6 +9,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How long applied changes wait to share a commit with log entries before they are committed separately.
+pub(crate) const APPLY_WAIT_MAX: Duration = Duration::from_millis(20);
 /// Most waiting writes. Beyond that, writes are refused, except those of applied commands.
 const WRITES_MAX: usize = 1 << 17;
 /// Writes are refused when this many times the reservable bytes are waiting.

@@ -9,6 +9,7 @@ mod opening;
 mod repair;
 mod retention;
 mod segments;
+mod stalls;
 mod twins;
 
 use crate::{

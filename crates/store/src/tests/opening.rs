@@ -62,14 +62,35 @@ fn the_format_rises_only_with_the_feature_level() {
     write(&store, append(SHARD, 0..=9, 10)).unwrap();
     drop(store);
     let store = reopen(home.path());
-    assert_eq!((format(), store.level().current()), (3, FeatureLevel::BASE), "an older build can open it");
+    assert_eq!((format(), store.level().current()), (20, FeatureLevel::OLDEST), "release 0.4.0 can open it");
 
-    store.level().raise(FeatureLevel::ENFORCED).unwrap();
-    assert_eq!(format(), 4);
+    store.level().raise(FeatureLevel::V0_5).unwrap();
+    assert_eq!(format(), 21);
     drop(store);
     let store = reopen(home.path());
-    assert_eq!((format(), store.level().current()), (4, FeatureLevel::ENFORCED));
+    assert_eq!((format(), store.level().current()), (21, FeatureLevel::V0_5));
     assert_eq!(store.shard_marks(SHARD).unwrap().last, Some(id(1, 9)));
+}
+
+#[test]
+fn an_older_format_is_migrated_when_it_opens() {
+    let home = tempfile::tempdir().unwrap();
+    let store = create(home.path());
+    write(&store, append(SHARD, 0..=9, 10)).unwrap();
+    let identity = *store.identity();
+    drop(store);
+    let (file, Identity { cluster, node, .. }) = (home.path().join("identity"), identity);
+    let expected = crate::Expected { path: home.path().to_owned(), cluster, node, mode: OpenMode::Existing };
+    for format in [1, 3, 18, 19] {
+        std::fs::write(&file, Identity { format, ..identity }.encode()).unwrap();
+        // What a crash during an earlier migration leaves.
+        std::fs::write(home.path().join("identity.new"), &identity.encode()[..9]).unwrap();
+        assert_eq!(expected.older_format(), Some(format));
+        let store = reopen(home.path());
+        assert_eq!(Identity::decode(&std::fs::read(&file).unwrap()), Ok(identity));
+        assert_eq!((expected.older_format(), store.level().current()), (None, FeatureLevel::OLDEST));
+        assert_eq!(store.shard_marks(SHARD).unwrap().last, Some(id(1, 9)));
+    }
 }
 
 #[test]
