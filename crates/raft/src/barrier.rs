@@ -1,5 +1,6 @@
 //! Batches read barriers: readers that arrive during a round trip share the next one.
 
+use crate::config::CALL_TIMEOUT;
 use crate::error::ProposeError;
 use crate::shard::Shard;
 use flotilla_types::{LogIndex, Mutant, planted};
@@ -66,6 +67,6 @@ async fn round_trip(shard: &Shard) -> Result<LogIndex, ProposeError> {
         shard.acknowledged_after(term, number).await;
         Ok(index)
     };
-    let confirmed = tokio::time::timeout(shard.links.config.call_timeout(), confirmed).await;
+    let confirmed = tokio::time::timeout(CALL_TIMEOUT, confirmed).await;
     confirmed.unwrap_or_else(|_| Err(shard.why_no_majority()))
 }

@@ -8,6 +8,10 @@ use std::time::Duration;
 /// The largest [`Config::message_max_bytes`]. Nodes take packets of at most 128 MiB, and lose the connection
 /// over larger ones. One entry of the largest size may be added to a message.
 const MESSAGE_MOST_BYTES: usize = 32 << 20;
+/// Timeout of a vote or leadership transfer request.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for sending and installing one snapshot. A snapshot holds only a shard's small state, megabytes at most.
+pub(crate) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings of every shard of a node. All nodes of a cluster should have the same timeouts.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq, Settings)]
@@ -62,12 +66,6 @@ pub struct Config {
     /// Maximum number of commands queued for the Raft task of one shard.
     #[setting(default = 4096, advanced)]
     pub proposals_max: usize,
-    /// Timeout of a vote or leadership transfer request.
-    #[setting(default = 1000, advanced)]
-    pub call_timeout_ms: u64,
-    /// Timeout for sending and installing one snapshot. A snapshot holds only a shard's small state, megabytes at most.
-    #[setting(default = 60000, advanced)]
-    pub snapshot_timeout_ms: u64,
     /// Timeout for transferring leadership at shutdown.
     #[setting(default = 5000)]
     pub handover_timeout_ms: u64,
@@ -146,7 +144,7 @@ impl Config {
             snapshot_policy: openraft::SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: 0,
             purge_batch_size: 1,
-            install_snapshot_timeout: self.snapshot_timeout_ms,
+            install_snapshot_timeout: SNAPSHOT_TIMEOUT.as_millis() as u64,
             replication_lag_threshold: u64::MAX,
             ..Default::default()
         }
@@ -186,14 +184,6 @@ impl Config {
     /// Longer than the liveness timeout, because a single large frame or request can take a while.
     pub(crate) fn stall_timeout(&self) -> Duration {
         4 * self.liveness_timeout()
-    }
-
-    pub(crate) fn call_timeout(&self) -> Duration {
-        Duration::from_millis(self.call_timeout_ms)
-    }
-
-    pub(crate) fn snapshot_timeout(&self) -> Duration {
-        Duration::from_millis(self.snapshot_timeout_ms)
     }
 
     pub(crate) fn handover_timeout(&self) -> Duration {

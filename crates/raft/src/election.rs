@@ -12,6 +12,7 @@
 //! All campaigns are [paced](crate::pacer). The safety of writes does not depend on this module.
 
 use crate::campaign;
+use crate::config::CALL_TIMEOUT;
 use crate::host::Host;
 use crate::metrics::Cause;
 use crate::shard::Shard;
@@ -249,7 +250,7 @@ impl Shard {
             self.start_campaign(gone).await;
             self.campaign_ended(vote).await;
         };
-        let _ = tokio::time::timeout(2 * self.patience() * links.config.call_timeout(), campaign).await;
+        let _ = tokio::time::timeout(2 * self.patience() * CALL_TIMEOUT, campaign).await;
         // A vote for another candidate is left to `reschedule`, which gives that candidate time.
         if let Some(own) = Some(self.vote()).filter(|vote| node(vote.leader_id.voted_for) == links.node) {
             schedule.vote = own;

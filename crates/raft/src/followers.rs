@@ -6,7 +6,7 @@
 use crate::shard::Shard;
 use crate::types::{LogId, raft_id, replica_id};
 use crate::wire::liveness::Notice;
-use flotilla_types::{FeatureLevel, NodeId, ReplicaId, Term};
+use flotilla_types::{NodeId, ReplicaId, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use std::sync::atomic::Ordering;
@@ -53,8 +53,7 @@ impl Shard {
                 _ if is_current.is_none() => needs.heartbeat.push(id),
                 // The next entries of a busy shard carry the commit index.
                 Some(_) if !self.is_idle(now, self.links.config.heartbeat() / 2) => needs.entries = true,
-                Some(entry) if self.links.has_support() => needs.commit.push((id, entry)),
-                Some(_) => needs.heartbeat.push(id),
+                Some(entry) => needs.commit.push((id, entry)),
                 None => {}
             }
         }
@@ -70,12 +69,7 @@ impl Shard {
             self.links.support.notify(id.node, self.id(), Notice::Commit { term: Term(term), entry });
             self.acknowledgements.record_commit(id, entry);
         }
-        // Followers of older releases run election timers: for all shards, or from 0.2 for those without records.
-        let timers_end = if self.id().is_partition() { FeatureLevel::V0_2 } else { FeatureLevel::V0_3 };
-        if self.links.level.current() < timers_end {
-            let raft = self.raft.clone();
-            self.runtime.spawn(async move { raft.trigger().heartbeat().await });
-        } else if !needs.heartbeat.is_empty() {
+        if !needs.heartbeat.is_empty() {
             self.contact_followers();
         }
         needs.is_empty() && self.has_running_majority()

@@ -25,7 +25,7 @@ use crate::types::{Raft, raft_id};
 use crate::wire::FrameKind;
 use flotilla_machine::Kind;
 use flotilla_store::{ReplicaRecord, Store, Write};
-use flotilla_types::{Clock, FeatureLevel, Generation, Mutant, NodeId, Random, ShardId, planted};
+use flotilla_types::{Clock, Generation, Mutant, NodeId, Random, ShardId, planted};
 use futures::future::{BoxFuture, join_all};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
@@ -169,16 +169,10 @@ impl Host {
             None => {}
         }
         if wanted != Generation::FIRST {
-            self.require_generations(shard)?;
             // Writes keep their order, so this is durable before anything that the replica acknowledges.
             self.store.submit(Write::Create { shard, generation: wanted }, Box::new(drop));
         }
         Ok(())
-    }
-
-    fn require_generations(&self, shard: ShardId) -> Result<(), Error> {
-        self.require_level(FeatureLevel::GENERATIONS)
-            .map_err(|error| Error::Refused { shard, why: error.to_string() })
     }
 
     /// Reports a shard that cannot start as broken, unless an I/O error is the cause.
@@ -310,7 +304,6 @@ impl Host {
     /// Stops a replica that has left its shard, and replaces its rows with a tombstone.
     #[crate::boxed]
     pub async fn remove_replica(&self, shard: ShardId, generation: Generation) -> Result<(), Error> {
-        self.require_generations(shard)?;
         self.destroy(shard, Some(generation)).await
     }
 
@@ -410,7 +403,6 @@ impl Inbound for Host {
             Some(FrameKind::Answer) => self.links.answered(from, &frame),
             Some(FrameKind::Liveness) => host.receive_liveness(from, &frame),
             Some(FrameKind::Probe) => {}
-            Some(FrameKind::Quiesce) => host.receive_quiesce(from, &frame),
             Some(FrameKind::Resume) => host.receive_resume(from, &frame),
             Some(kind) => host.dispatch(from, kind, frame),
         }

@@ -25,7 +25,7 @@ pub fn frame(bytes: &[u8]) {
     let (header, payload) = rest.split_at(length);
     let payloads = if payload.is_empty() { Vec::new() } else { vec![Bytes::copy_from_slice(payload)] };
     let frame = Frame {
-        level: flotilla_types::FeatureLevel::BASE,
+        level: flotilla_types::FeatureLevel::OLDEST,
         shard: SHARD,
         generation: flotilla_types::Generation::FIRST,
         call: 1,
@@ -40,7 +40,7 @@ pub fn frame(bytes: &[u8]) {
     }
     let _ = (wire::read_vote(&frame), wire::read_transfer(&frame), wire::read_snapshot(&frame));
     let _ = (wire::read_answer(&frame), wire::liveness::decode(&frame));
-    let _ = (wire::read_quiesce(&frame), wire::read_resume(&frame));
+    let _ = wire::read_resume(&frame);
     let header = Bytes::copy_from_slice(header);
     let _ = (decode_vote(header.clone()), decode_log_id(header.clone()));
     let _ = (decode_membership(header.clone()), decode_stored_membership(header));

@@ -78,11 +78,7 @@ impl Host {
             FrameKind::Vote | FrameKind::PreVote => self.vote(from, shard, kind, &frame),
             FrameKind::Snapshot => self.snapshot(from, shard, &frame),
             FrameKind::Transfer => self.transfer(from, shard, &frame),
-            FrameKind::Answer
-            | FrameKind::Liveness
-            | FrameKind::Quiesce
-            | FrameKind::Resume
-            | FrameKind::Probe => Ok(()),
+            FrameKind::Answer | FrameKind::Liveness | FrameKind::Resume | FrameKind::Probe => Ok(()),
         };
         if let Err(refusal) = taken {
             match refusal {

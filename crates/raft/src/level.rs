@@ -1,6 +1,6 @@
-//! Enforces the feature level: every command, row and frame of this node is checked here.
+//! Enforces the feature level: every command and row of this node is checked here.
 //!
-//! 1. A node proposes commands, writes rows and sends frames only up to its own level.
+//! 1. A node proposes commands and writes rows only up to its own level.
 //! 2. Its level rises when it applies the controller's command, or when a frame arrives from a node with a higher
 //!    level. The second rule covers a node whose controller replica lags: its disk format rises before a partition's
 //!    entry of the new level reaches its log.

@@ -51,7 +51,7 @@
 //! - Quiescing a shard changes no leader, term or data (`tests/quiesce.rs`).
 //! - A replica starts empty at most once, only the first generation initializes a shard, and no frame for another
 //!   generation reaches consensus (`tests/generations.rs`).
-//! - Nothing above the node's feature level is proposed, applied or sent (`level::tests`).
+//! - Nothing above the node's feature level is proposed or applied (`level::tests`).
 
 mod applier;
 mod barrier;

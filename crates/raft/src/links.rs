@@ -1,7 +1,7 @@
 //! Requests to peers and their answers, over the transport that all shards share.
 
 use crate::batching::Gathering;
-use crate::config::Config;
+use crate::config::{CALL_TIMEOUT, Config};
 use crate::liveness::claims::Claims;
 use crate::liveness::detector::Detector;
 use crate::liveness::support::Support;
@@ -14,9 +14,9 @@ use crate::spans::Spans;
 use crate::status::Fault;
 use crate::throttle::Throttle;
 use crate::transport::{Frame, PeerState, Transport};
-use crate::wire::{self, Answer, FrameKind, Refusal};
+use crate::wire::{self, Answer, Refusal};
 use flotilla_store::NodeLevel;
-use flotilla_types::{Clock, FeatureLevel, Monotonic, NodeId, Random, ShardId};
+use flotilla_types::{Clock, Monotonic, NodeId, Random, ShardId};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -114,12 +114,7 @@ impl Links {
             node,
             claims: Mutex::new(Claims::new(node, incarnation)),
             detector: Mutex::new(Detector::new(node, config.clone(), clock.monotonic())),
-            support: Arc::new(Support::new(
-                (node, incarnation),
-                level.clone(),
-                clock.clone(),
-                config.election_max(),
-            )),
+            support: Arc::new(Support::new((node, incarnation), clock.clone(), config.election_max())),
             pacers: Pacers::default(),
             active: ActiveShards::default(),
             random,
@@ -176,8 +171,6 @@ impl Links {
 
     /// Sends a frame. If it expects an answer, the request is registered already.
     pub async fn send(&self, peer: NodeId, frame: Frame) -> Result<(), CallError> {
-        let required = FrameKind::from_number(frame.kind).map_or(FeatureLevel::UNASSIGNED, FrameKind::level);
-        self.require_level(required).map_err(|error| CallError::Unreachable(error.to_string()))?;
         let frame = Frame { level: self.level.current(), ..frame };
         if frame.weight() >= HUGE_FRAME_BYTES {
             if self.detector.lock().note_huge_frame() {
@@ -202,7 +195,7 @@ impl Links {
         let (links, frame) = (self, &frame);
         // Longer than that the requester does not wait.
         let sent = move || async move { links.send(peer, frame.clone()).await.is_ok() };
-        self.retry_when_connected(self.config.call_timeout(), sent).await;
+        self.retry_when_connected(CALL_TIMEOUT, sent).await;
     }
 
     /// Waits until a peer is connected, for up to `wait`.
@@ -267,16 +260,6 @@ impl Links {
     /// Whether that link has worked within the duration of a lease.
     pub fn is_trusted(&self, peer: NodeId) -> bool {
         !self.detector.lock().trust_left(peer, self.now(), Duration::ZERO).is_zero()
-    }
-
-    /// Whether the feature level allows [support](crate::liveness::support), notices and probes.
-    pub fn has_support(&self) -> bool {
-        self.support.is_enabled()
-    }
-
-    /// Whether the feature level lets liveness frames report the state of the disks.
-    pub fn has_disk_reports(&self) -> bool {
-        self.level.current() >= FeatureLevel::V0_4
     }
 
     /// The connections to `peer` are lost: fails all requests that wait for its answers.

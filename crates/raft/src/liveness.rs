@@ -13,9 +13,9 @@ use crate::metrics::FaultLabel;
 use crate::space::Space;
 use crate::status::Fault;
 use crate::transport::{Frame, PeerState, data_connection};
-use crate::wire::liveness::{self as wire, Condition, DiskReport, Extension, Notice, Promise};
+use crate::wire::liveness::{self as wire, Condition, DiskReport, Liveness, Notice, Promise};
 use detector::Change;
-use flotilla_types::{FeatureLevel, NodeId, ShardId};
+use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -44,9 +44,9 @@ impl Host {
     }
 
     /// How long a busy leader's commit on these voters takes if their disks have no backlog. It waits for the commit in
-    /// progress and for its own, each with up to two syncs. `None` below feature level 17, and without a majority.
+    /// progress and for its own, each with up to two syncs. `None` without a majority.
     pub fn base_commit_time(&self, voters: &BTreeSet<NodeId>) -> Option<Duration> {
-        let own = self.links.has_disk_reports().then(|| (self.store.load().base_latency, Duration::ZERO))?;
+        let own = (self.store.load().base_latency, Duration::ZERO);
         let detector = self.links.detector.lock();
         let of =
             |node: &NodeId| if *node == self.links.node { Some(own) } else { detector.base_latencies(*node) };
@@ -61,7 +61,7 @@ impl Host {
         self.links.detector.lock().working_for(node, self.links.now())
     }
 
-    /// The faulty links of `peer`, as it reports them. `None` if it is not heard, and below feature level 16.
+    /// The faulty links of `peer`, as it reports them. `None` if it is not heard.
     pub fn faults_seen_by(&self, peer: NodeId) -> Option<BTreeMap<NodeId, Fault>> {
         self.links.detector.lock().faults_seen_by(peer).cloned()
     }
@@ -145,7 +145,7 @@ impl Host {
     }
 
     fn send_probes(&self, intervals: u64) {
-        if !self.links.has_support() || !intervals.is_multiple_of(PROBE_INTERVALS) {
+        if !intervals.is_multiple_of(PROBE_INTERVALS) {
             return;
         }
         for peer in self.connected_peers() {
@@ -162,20 +162,16 @@ impl Host {
     /// Sends a frame to every peer, or with `news_only` to those that lack a change.
     fn send_liveness(&self, news_only: bool) {
         let links = &self.links;
-        let disk = links.has_disk_reports().then(|| self.disk_report());
+        let disk = self.disk_report();
         for peer in self.connected_peers() {
             let is_due = links.support.take_due(peer);
-            let mut frame = links.claims.lock().frame(peer, news_only);
-            if news_only && !is_due && frame.from_version == frame.to_version {
+            let claims = links.claims.lock().frame(peer, news_only);
+            if news_only && !is_due && claims.from_version == claims.to_version {
                 continue;
             }
-            frame.suspends_timers = self.level() >= FeatureLevel::V0_2;
-            frame.extension = links.has_support().then(|| {
-                let connections = links.transport.data_connections(peer);
-                let report = links.detector.lock().report(peer, connections as u8, disk);
-                Extension { report, promise: links.support.promise(peer) }
-            });
-            self.post(peer, wire::encode(&frame));
+            let connections = links.transport.data_connections(peer);
+            let report = links.detector.lock().report(peer, connections as u8, disk);
+            self.post(peer, wire::encode(&Liveness { claims, report, promise: links.support.promise(peer) }));
         }
     }
 
@@ -216,26 +212,23 @@ impl Host {
 
     pub(crate) fn receive_liveness(self: &Arc<Self>, from: NodeId, frame: &Frame) {
         let links = &self.links;
-        let Ok(mut frame) = wire::decode(frame) else {
+        let Ok(Liveness { claims, mut report, promise }) = wire::decode(frame) else {
             links.metrics.frames_malformed.inc();
             return;
         };
-        let (incarnation, knows_this_node) = (frame.incarnation, frame.seen.0 == links.support.incarnation);
-        let (mut report, promise) = frame.extension.take().map(|more| (more.report, more.promise)).unzip();
-        if let Some(report) = report.as_mut().filter(|_| !knows_this_node) {
+        let incarnation = claims.incarnation;
+        // The observation is about an earlier run of this node.
+        if claims.seen.0 != links.support.incarnation {
             report.observed = None;
         }
-        if links.support.identify(from, (incarnation, promise.is_some()), links.number()) {
+        if links.support.identify(from, incarnation, links.number()) {
             self.peers_changed.notify_one();
         }
-        let disk = report.as_ref().and_then(|report| report.disk);
-        links.spaces.lock().record_report(from, disk.is_some_and(|disk| disk.is_full));
-        let news = links.claims.lock().hear(from, frame);
+        links.spaces.lock().record_report(from, report.disk.is_full);
+        let news = links.claims.lock().hear(from, claims);
         let is_connected = links.transport.state(from) == PeerState::Up;
         let changes = links.detector.lock().hear(from, report, is_connected, links.now());
-        if let Some(promise) = promise {
-            self.receive_promise(from, incarnation, &promise);
-        }
+        self.receive_promise(from, incarnation, &promise);
         self.handle_changes(changes);
         if news.restarted {
             self.replace_leaders(from, LeaderLoss::Faulty, Duration::ZERO);
@@ -292,15 +285,10 @@ impl Host {
                 continue;
             }
             links.support.send_soon(node);
-            match (before.is_some_and(Fault::is_of_link), after.is_some_and(Fault::is_of_link)) {
-                (false, true) => {
-                    // The other voters may have heard the node a little later.
-                    let delay = links.detector.lock().trust_left(node, links.now(), links.config.heartbeat());
-                    self.replace_leaders(node, LeaderLoss::Faulty, delay);
-                }
-                // Without withdrawals, only heartbeats show whether the peer has elected other leaders.
-                (true, false) if !links.has_support() => links.support.end_leases(node, links.number()),
-                _ => {}
+            if !before.is_some_and(Fault::is_of_link) && after.is_some_and(Fault::is_of_link) {
+                // The other voters may have heard the node a little later.
+                let delay = links.detector.lock().trust_left(node, links.now(), links.config.heartbeat());
+                self.replace_leaders(node, LeaderLoss::Faulty, delay);
             }
             self.peers_changed.notify_one();
         }

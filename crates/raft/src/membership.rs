@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::shard::Shard;
 use crate::transfer::LAG_MAX_BYTES;
 use crate::types::{Types, from_raft, raft_id, replica_id, to_raft};
-use flotilla_types::{FeatureLevel, Generation, LogId, Mutant, NodeId, ReplicaId, planted};
+use flotilla_types::{LogId, Mutant, NodeId, ReplicaId, planted};
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -145,11 +145,6 @@ impl Shard {
         for learner in learners {
             if !nodes.insert(learner.node) {
                 return Err(refused(format!("cannot add replica {learner}: its node already has a replica")));
-            }
-            if learner.generation != Generation::FIRST {
-                self.links
-                    .require_level(FeatureLevel::GENERATIONS)
-                    .map_err(|error| refused(error.to_string()))?;
             }
         }
         Ok(())

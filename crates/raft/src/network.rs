@@ -5,6 +5,7 @@ mod commit_pacer;
 mod pipeline;
 
 use crate::campaign::Campaign;
+use crate::config::{CALL_TIMEOUT, SNAPSHOT_TIMEOUT};
 use crate::lease::Acknowledgements;
 use crate::links::{CallError, Links};
 use crate::log_store::LogStore;
@@ -199,8 +200,7 @@ impl Peer {
         let Network { links, shard, campaign, .. } = &self.network;
         campaign.ask(links.spans.now());
         let frame = self.addressed(wire::vote(kind, *shard, &request));
-        let timeout =
-            crate::campaign::patience(&request.vote, request.last_log_id) * links.config.call_timeout();
+        let timeout = crate::campaign::patience(&request.vote, request.last_log_id) * CALL_TIMEOUT;
         let ask = async {
             let mut pause = NOT_STARTED_PAUSE;
             loop {
@@ -275,7 +275,7 @@ impl Peer {
             if rest.is_empty() {
                 let listed = trace.map(|parent| EntryTrace { index: LogIndex(at.index), parent });
                 let frame = Frame { traces: listed.into_iter().collect(), ..frame };
-                return match links.ask(self.to.node, frame, links.config.snapshot_timeout()).await? {
+                return match links.ask(self.to.node, frame, SNAPSHOT_TIMEOUT).await? {
                     Answer::Snapshot(vote) => Ok(vote),
                     _ => Err(CallError::UnexpectedAnswer),
                 };
@@ -402,7 +402,7 @@ impl RaftNetworkV2<Types> for Peer {
         let Network { links, shard, acknowledgements, .. } = &self.network;
         acknowledgements.revoke_lease(request.from_leader().leader_id.term);
         let frame = self.addressed(wire::transfer(*shard, &request));
-        match links.ask(self.to.node, frame, links.config.call_timeout()).await.map_err(failed)? {
+        match links.ask(self.to.node, frame, CALL_TIMEOUT).await.map_err(failed)? {
             Answer::Transferred(true) => Ok(Ok(())),
             Answer::Transferred(false) => Err(unreachable("it does not accept the leadership")),
             _ => Err(failed(CallError::UnexpectedAnswer)),

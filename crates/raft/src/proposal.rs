@@ -157,12 +157,12 @@ impl Gate {
         self.is_blocked
     }
 
-    /// The next command for consensus, if one may go now. With `shares_entries`, it has as many batches as fit.
-    pub fn next(&mut self, shares_entries: bool) -> Option<Waiting> {
+    /// The next command for consensus, if one may go now. It has as many batches as fit.
+    pub fn next(&mut self) -> Option<Waiting> {
         if self.closed || self.is_blocked {
             return None;
         }
-        let count = if shares_entries { round::shareable(&self.queue) } else { 0 };
+        let count = round::shareable(&self.queue);
         if count < 2 {
             return self.queue.pop_front().inspect(|waiting| self.queue_bytes -= waiting.data.bytes());
         }

@@ -6,7 +6,7 @@ use crate::host::Host;
 use crate::shard::Shard;
 use crate::transport::Frame;
 use crate::types::node;
-use crate::wire::{self, Answer};
+use crate::wire;
 use flotilla_types::{Monotonic, NodeId, ShardId, Term};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -74,7 +74,6 @@ impl Shard {
         {
             self.log.shrink();
             self.links.metrics.shards_resting.inc();
-            self.report_quiescence();
         }
     }
 
@@ -90,35 +89,11 @@ impl Shard {
             self.links.active.add(self);
             self.links.metrics.shards_resting.dec();
             self.links.metrics.wakes.inc();
-            self.report_quiescence();
-        }
-    }
-
-    /// Followers of older releases stop and start their election timers by the leader's claim.
-    fn report_quiescence(&self) {
-        if !self.links.has_support() {
-            self.replica.changed.notify_one();
         }
     }
 }
 
 impl Host {
-    /// Leaders of older releases quiesce only after their followers have agreed.
-    pub(crate) fn receive_quiesce(&self, from: NodeId, frame: &Frame) {
-        let Ok(mut offers) = wire::read_quiesce(frame) else {
-            self.links.metrics.frames_malformed.inc();
-            return;
-        };
-        offers.retain(|offer| {
-            let shard = self.shard(offer.shard);
-            shard.is_some_and(|shard| {
-                shard.is_with(from, offer.term) && shard.last_if_applied() == Some(offer.last)
-            })
-        });
-        let agreed = Answer::Quiesce(offers.iter().map(|offer| offer.shard).collect());
-        self.post(from, wire::answer(ShardId(0), frame.call, &agreed));
-    }
-
     /// Notifies the leader, which may be quiesced, that this replica has started or stopped.
     pub(crate) fn request_heartbeat(&self, shard: ShardId) {
         let leader = self.known.borrow().get(&shard).map(|(leader, _)| *leader);

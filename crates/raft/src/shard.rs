@@ -3,6 +3,7 @@
 use crate::barrier::Barrier;
 use crate::campaign::Campaign;
 use crate::commit_wait::CommitWait;
+use crate::config::CALL_TIMEOUT;
 use crate::election::Election;
 use crate::error::{Error, ProposeError};
 use crate::lease::Acknowledgements;
@@ -17,7 +18,7 @@ use crate::types::{Data, Raft, Reply, Types, from_raft, node, raft_id};
 use bytes::Bytes;
 use flotilla_machine::Command;
 use flotilla_types::trace::{Journey, Stage};
-use flotilla_types::{FeatureLevel, LogIndex, Monotonic, NodeId, Offset, ReplicaId, ShardId, Term};
+use flotilla_types::{LogIndex, Monotonic, NodeId, Offset, ReplicaId, ShardId, Term};
 use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ForwardToLeader;
@@ -122,7 +123,7 @@ impl Shard {
             caller.answer(Err(NO_MAJORITY));
             return proposal;
         }
-        let required = flotilla_machine::level::of_proposal(&data.header, self.links.level.current());
+        let required = flotilla_machine::level::of_command(&data.header);
         if let Err(error) = self.links.require_level(required) {
             caller.answer(Err(ProposeError::LevelTooLow(error)));
             return proposal;
@@ -349,8 +350,7 @@ impl Shard {
 
     /// Submits the commands that wait at the gate, unless it is closed or blocked.
     pub(crate) fn submit_waiting(&self, gate: &mut Gate) {
-        let shares_entries = gate.waiting() > 1 && self.links.level.current() >= FeatureLevel::V0_2;
-        while let Some(waiting) = gate.next(shares_entries) {
+        while let Some(waiting) = gate.next() {
             self.submit(gate, waiting);
         }
     }
@@ -414,7 +414,7 @@ impl Shard {
     /// applied here. Not sufficient for reads: see [`Shard::read_barrier`].
     pub(crate) async fn reach_majority(&self) -> Result<LogIndex, ProposeError> {
         let read = self.raft.ensure_linearizable(LinearizerOption::from(ReadPolicy::ReadIndex));
-        match tokio::time::timeout(self.links.config.call_timeout(), read).await {
+        match tokio::time::timeout(CALL_TIMEOUT, read).await {
             Ok(Ok(read)) => Ok(LogIndex(read.log_id().index)),
             Ok(Err(error)) => Err(match error.forward_to_leader() {
                 Some(to) if to.leader_id != Some(raft_id(self.replica_id())) => {

@@ -7,7 +7,7 @@
 //! - It sends records to a full follower only while no majority exists without that follower. Those are the batches that were
 //!   in flight, or a backlog that the follower must have before it can replace a lost voter.
 //!
-//! A follower refuses records only when its reserve is exhausted too, or below the feature level of these reports.
+//! A follower refuses records only when its reserve is exhausted too.
 
 use crate::host::Host;
 use crate::links::Links;
@@ -97,9 +97,8 @@ impl Links {
 
     /// Whether this node refuses the records of a partition from its leader.
     pub fn refuses_records(&self, leader: NodeId, shard: ShardId) -> bool {
-        let limit = if self.has_disk_reports() { Space::Exhausted } else { Space::Full };
         let spaces = self.spaces.lock();
-        spaces.own >= limit && !spaces.is_exempt(leader, shard, self.now())
+        spaces.own >= Space::Exhausted && !spaces.is_exempt(leader, shard, self.now())
     }
 }
 

@@ -3,6 +3,7 @@
 //! openraft does not check the target of a transfer, and the leader rejects writes until the transfer completes or times
 //! out. The target must therefore still be a voter when the transfer starts.
 
+use crate::config::CALL_TIMEOUT;
 use crate::error::Error;
 use crate::host::Host;
 use crate::shard::Shard;
@@ -61,7 +62,7 @@ impl Shard {
     async fn start_transfer(&self, target: ReplicaId) -> Result<(), Error> {
         let (shard, id) = (self.id(), raft_id(target));
         let lock = self.membership_lock.clone().write_owned();
-        let Ok(unchanging) = tokio::time::timeout(self.links.config.call_timeout(), lock).await else {
+        let Ok(unchanging) = tokio::time::timeout(CALL_TIMEOUT, lock).await else {
             return Err(Error::Refused { shard, why: "a membership change is in progress".into() });
         };
         let started = self.run_to_end(move |raft| async move {
@@ -84,7 +85,7 @@ impl Shard {
         let mut metrics = self.raft.data_metrics();
         let caught_up = async { while self.lag_of(node).is_some() && metrics.changed().await.is_ok() {} };
         // The result is checked below.
-        let _ = tokio::time::timeout(self.links.config.call_timeout(), caught_up).await;
+        let _ = tokio::time::timeout(CALL_TIMEOUT, caught_up).await;
         match self.lag_of(node) {
             None => Ok(()),
             Some(entries) => Err(Error::Lagging { shard: self.id(), node, entries }),

@@ -20,8 +20,7 @@ impl Shard {
         let mut claims = links.claims.lock();
         let now = self.leadership();
         let leads = now.leader == Some(links.node) && !now.is_isolated && !self.is_stopped();
-        let quiesced = leads && self.is_quiesced() && !links.has_support();
-        if claims.lead(LeaderClaim { shard, term: now.term, leads, quiesced }) {
+        if claims.lead(LeaderClaim { shard, term: now.term, leads }) {
             links.support.news.notify_one();
         }
         if let Some(leader) = now.leader {

@@ -10,7 +10,7 @@ use crate::transport::{Frame, Lane};
 use crate::types::{Data, Entry, LogId, Types, Vote};
 use bytes::{BufMut, Bytes, BytesMut};
 use flotilla_machine::Command;
-use flotilla_types::{FeatureLevel, Generation, ShardId, Term};
+use flotilla_types::{FeatureLevel, Generation, ShardId};
 use openraft::EntryPayload;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -34,8 +34,6 @@ pub enum FrameKind {
     Answer = 6,
     /// Shows that the sender is alive, and which shards it leads. About the pair of nodes.
     Liveness = 7,
-    /// Shards that a leader of an older release wants to quiesce. About the pair of nodes.
-    Quiesce = 8,
     /// Shards whose leader should send a heartbeat. About the pair of nodes.
     Resume = 9,
     /// Shows that a data connection makes progress.
@@ -43,22 +41,6 @@ pub enum FrameKind {
 }
 
 impl FrameKind {
-    /// The level that a cluster must have before frames of this kind may be sent.
-    pub const fn level(self) -> FeatureLevel {
-        match self {
-            Self::Append
-            | Self::Vote
-            | Self::PreVote
-            | Self::Snapshot
-            | Self::Transfer
-            | Self::Answer
-            | Self::Liveness
-            | Self::Quiesce
-            | Self::Resume => FeatureLevel::BASE,
-            Self::Probe => FeatureLevel::V0_3,
-        }
-    }
-
     pub const fn from_number(number: u8) -> Option<Self> {
         match number {
             1 => Some(Self::Append),
@@ -68,7 +50,6 @@ impl FrameKind {
             5 => Some(Self::Transfer),
             6 => Some(Self::Answer),
             7 => Some(Self::Liveness),
-            8 => Some(Self::Quiesce),
             9 => Some(Self::Resume),
             10 => Some(Self::Probe),
             _ => None,
@@ -89,7 +70,7 @@ pub(crate) fn frame(kind: FrameKind, shard: ShardId, header: Bytes) -> Frame {
         call: 0,
         kind: kind as u8,
         lane: Lane::Control,
-        level: FeatureLevel::BASE,
+        level: FeatureLevel::OLDEST,
         header,
         payloads,
         traces,
@@ -282,8 +263,6 @@ pub(crate) enum Answer {
     Vote(VoteResponse<Types>),
     Snapshot(Vote),
     Transferred(bool),
-    /// The shards of a [`FrameKind::Quiesce`] that agree.
-    Quiesce(Vec<ShardId>),
     Refused(Refusal),
 }
 
@@ -316,10 +295,6 @@ pub(crate) fn answer(shard: ShardId, call: u64, answer: &Answer) -> Frame {
             out.put_u8(6);
             out.put_flag(*accepted);
         }
-        Answer::Quiesce(shards) => {
-            out.put_u8(7);
-            put_shards(&mut out, shards);
-        }
         Answer::Refused(refusal) => {
             out.put_u8(8);
             out.put_u8(*refusal as u8);
@@ -340,7 +315,6 @@ pub(crate) fn read_answer(frame: &Frame) -> Result<Answer, Malformed> {
         }
         5 => Answer::Snapshot(header.vote()?),
         6 => Answer::Transferred(header.flag()?),
-        7 => Answer::Quiesce(shards(&mut header)?),
         8 => Answer::Refused(match header.u8()? {
             1 => Refusal::UnknownShard,
             2 => Refusal::Stopped,
@@ -355,47 +329,16 @@ pub(crate) fn read_answer(frame: &Frame) -> Result<Answer, Malformed> {
     header.end().map(|()| answer)
 }
 
-fn put_shards(out: &mut BytesMut, shards: &[ShardId]) {
-    out.put_u32_le(shards.len() as u32);
-    shards.iter().for_each(|shard| out.put_u32_le(shard.0));
-}
-
-fn shards(header: &mut Reader) -> Result<Vec<ShardId>, Malformed> {
-    (0..header.count(4)?).map(|_| header.u32().map(ShardId)).collect()
-}
-
-/// An idle shard that could be quiesced: its leader's term, and the entry that every replica must have
-/// applied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct QuiesceOffer {
-    pub shard: ShardId,
-    pub last: LogId,
-    pub term: Term,
-}
-
-pub(crate) fn read_quiesce(frame: &Frame) -> Result<Vec<QuiesceOffer>, Malformed> {
-    let mut header = open(&frame.header)?;
-    let shards = (0..header.count(28)?)
-        .map(|_| {
-            Ok(QuiesceOffer {
-                shard: ShardId(header.u32()?),
-                last: header.log_id()?,
-                term: Term(header.u64()?),
-            })
-        })
-        .collect::<Result<Vec<_>, Malformed>>()?;
-    header.end().map(|()| shards)
-}
-
 pub(crate) fn resume(resumed: &[ShardId]) -> Frame {
     let mut out = versioned(8 + resumed.len() * 4);
-    put_shards(&mut out, resumed);
+    out.put_u32_le(resumed.len() as u32);
+    resumed.iter().for_each(|shard| out.put_u32_le(shard.0));
     frame(FrameKind::Resume, ShardId(0), with_crc(out))
 }
 
 pub(crate) fn read_resume(frame: &Frame) -> Result<Vec<ShardId>, Malformed> {
     let mut header = open(&frame.header)?;
-    let resumed = shards(&mut header)?;
+    let resumed = (0..header.count(4)?).map(|_| header.u32().map(ShardId)).collect::<Result<_, _>>()?;
     header.end().map(|()| resumed)
 }
 

@@ -1,10 +1,10 @@
 //! A busy node gathers small proposals into rounds, and followers apply in steps.
 
-use crate::harness::{Cluster, SHARD, command, config, offset_of, store_at};
+use crate::harness::{Cluster, SHARD, command, config, offset_of};
 use bytes::Bytes;
 use flotilla_raft::{Proposal, Shard};
 use flotilla_types::trace::{Journey, SpanId, SpanIds, Stage, TraceContext, TraceId};
-use flotilla_types::{FeatureLevel, NodeId, ShardId};
+use flotilla_types::{NodeId, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -13,12 +13,7 @@ use tokio::time::sleep;
 const MOMENT: Duration = Duration::from_millis(1);
 
 async fn start() -> (Cluster, NodeId, Arc<Shard>, Vec<NodeId>) {
-    start_at(FeatureLevel::V0_2).await
-}
-
-async fn start_at(level: FeatureLevel) -> (Cluster, NodeId, Arc<Shard>, Vec<NodeId>) {
-    let stores = [1, 2, 3].map(|id| (NodeId(id), store_at(NodeId(id), level)));
-    let cluster = Cluster::start_with(config(), stores.into()).await;
+    let cluster = Cluster::start(3, config()).await;
     cluster.start_shard(SHARD, &[1, 2, 3]).await;
     cluster.append(SHARD, b"first").await;
     cluster.converge(SHARD).await;
@@ -40,16 +35,14 @@ fn log_end(shard: &Shard) -> u64 {
 #[tokio::test(start_paused = true)]
 async fn a_burst_shares_entries_within_limits_and_waits_for_no_commit() {
     // The number of proposals and their size, and their entries. The first 8 are not gathered.
-    let (old, new) = (FeatureLevel(FeatureLevel::V0_2.0 - 1), FeatureLevel::V0_2);
-    for (case, level, count, bytes, entries) in [
-        ("an idle node", new, 8, 10, 8),
-        ("a busy node", new, 20, 10, 8 + 1),
-        ("before the upgrade", old, 20, 10, 20),
-        ("a full round", new, 8 + 256 + 3, 10, 8 + 2),
-        ("a round above the size of an entry", new, 8 + 3, 50 << 10, 8 + 2),
-        ("large batches", new, 10, 128 << 10, 10),
+    for (case, count, bytes, entries) in [
+        ("an idle node", 8, 10, 8),
+        ("a busy node", 20, 10, 8 + 1),
+        ("a full round", 8 + 256 + 3, 10, 8 + 2),
+        ("a round above the size of an entry", 8 + 3, 50 << 10, 8 + 2),
+        ("large batches", 10, 128 << 10, 10),
     ] {
-        let (cluster, leader, shard, followers) = start_at(level).await;
+        let (cluster, leader, shard, followers) = start().await;
         let before = log_end(&shard);
         followers.iter().for_each(|follower| cluster.net.hold(leader, *follower));
         let proposals: Vec<_> = (0..count).map(|_| propose(&shard, bytes)).collect();

@@ -1,12 +1,12 @@
 //! A replica keeps sealed entries until it holds their chunk, or no longer needs it.
 
-use crate::harness::{Cluster, SHARD, config, store_at};
+use crate::harness::{Cluster, SHARD, config};
 use crate::replicas::propose;
 use flotilla_machine::partitions::Seal;
 use flotilla_machine::{Command, Outcome};
 use flotilla_raft::store::Store;
 use flotilla_testkit::eventually;
-use flotilla_types::{Chunk, ChunkId, FeatureLevel, NodeId, Offset};
+use flotilla_types::{Chunk, ChunkId, NodeId, Offset};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -21,8 +21,7 @@ async fn the_log_is_purged_only_where_the_listed_chunks_are_held() {
         Command::Trim { log_start: end, now: 2 },
         Command::DropChunks { ranges: vec![(Offset(0), end)], now: 2 },
     ] {
-        let stores = [1, 2, 3].map(NodeId).map(|node| (node, store_at(node, FeatureLevel::COMPACTION)));
-        let mut cluster = Cluster::start_with(config(), stores.into()).await;
+        let mut cluster = Cluster::start(3, config()).await;
         cluster.start_shard(SHARD, &[1, 2, 3]).await;
         cluster.append(SHARD, b"x").await;
         propose(&cluster, Command::Checkpoint { now: 2 }).await;

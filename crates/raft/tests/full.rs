@@ -7,7 +7,7 @@ use flotilla_machine::{Command, Kind};
 use flotilla_raft::store::Store;
 use flotilla_raft::{Error, Space};
 use flotilla_testkit::eventually;
-use flotilla_types::{ClusterId, FeatureLevel, NodeId, Offset, ShardId};
+use flotilla_types::{ClusterId, NodeId, Offset, ShardId};
 use std::time::Duration;
 
 fn applied(cluster: &Cluster, node: NodeId) -> u64 {
@@ -142,14 +142,13 @@ async fn shards_without_records_and_what_makes_room_go_on() {
 async fn a_full_follower_receives_records_only_for_a_majority() {
     const SETTLE: Duration = Duration::from_secs(2);
     // The space of node 2, or `None` if it is down, and the records that the nodes 2 and 3 then have.
-    for (level, second, expected) in [
-        (FeatureLevel::LATEST, Some(Space::Available), [3, 1]),
-        (FeatureLevel::LATEST, Some(Space::Full), [3, 1]),
-        (FeatureLevel::LATEST, Some(Space::Exhausted), [2, 3]),
-        (FeatureLevel::LATEST, None, [2, 3]),
-        (FeatureLevel::V0_3, Some(Space::Full), [2, 1]),
+    for (second, expected) in [
+        (Some(Space::Available), [3, 1]),
+        (Some(Space::Full), [3, 1]),
+        (Some(Space::Exhausted), [2, 3]),
+        (None, [2, 3]),
     ] {
-        let mut cluster = Cluster::start_at(level, config()).await;
+        let mut cluster = Cluster::start(3, config()).await;
         cluster.start_shard(SHARD, &[1, 2, 3]).await;
         cluster.append(SHARD, b"on all").await;
         cluster.converge(SHARD).await;

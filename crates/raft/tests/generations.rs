@@ -1,12 +1,12 @@
 //! Replicas that are created again on the same node: each generation is a different member of the Raft group.
 
-use crate::harness::{Cluster, SHARD, change, config, first, offset, store_at};
+use crate::harness::{Cluster, SHARD, change, config, empty_store, first, offset};
 use flotilla_machine::Kind;
 use flotilla_raft::MembershipChange::{AddLearners, RemoveLearners, SetVoters};
-use flotilla_raft::store::{MemoryStore, ReplicaRecord, Store};
+use flotilla_raft::store::{ReplicaRecord, Store};
 use flotilla_raft::{Error, Shard};
 use flotilla_testkit::eventually;
-use flotilla_types::{FeatureLevel, Generation, NodeId, ReplicaId};
+use flotilla_types::{Generation, NodeId, ReplicaId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,13 +15,9 @@ const REBUILT: ReplicaId = ReplicaId { node: NodeId(3), generation: Generation(7
 /// Several election timeouts.
 const A_WHILE: Duration = Duration::from_secs(10);
 
-fn empty_store(node: NodeId) -> MemoryStore {
-    store_at(node, FeatureLevel::GENERATIONS)
-}
-
 /// A shard with 20 records on three nodes, and its leader, node 1.
 async fn start() -> (Cluster, Arc<Shard>) {
-    let cluster = Cluster::start_with(config(), ALL.map(|node| (node, empty_store(node))).into()).await;
+    let cluster = Cluster::start(3, config()).await;
     cluster.start_shard(SHARD, &[1, 2, 3]).await;
     for _ in 0..20 {
         cluster.append(SHARD, b"x").await;
@@ -90,7 +86,7 @@ async fn a_new_generation_receives_nothing_that_is_meant_for_the_old_one() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_first_generation_initializes_a_shard() {
-    let cluster = Cluster::start_with(config(), ALL.map(|node| (node, empty_store(node))).into()).await;
+    let cluster = Cluster::start(3, config()).await;
     for node in ALL {
         start_replica(&cluster, ReplicaId { node, ..REBUILT }).await.unwrap();
     }
@@ -104,8 +100,7 @@ async fn only_the_first_generation_initializes_a_shard() {
 async fn founders_that_voted_for_a_lost_candidate_elect_another_leader() {
     let (candidate, voters) = (NodeId(1), [NodeId(2), NodeId(3)]);
     for restarts in [false, true] {
-        let mut cluster =
-            Cluster::start_with(config(), ALL.map(|node| (node, empty_store(node))).into()).await;
+        let mut cluster = Cluster::start(3, config()).await;
         for node in voters {
             cluster.net.hold(node, candidate);
         }
@@ -220,20 +215,4 @@ async fn a_change_that_was_planned_for_an_earlier_membership_is_refused() {
     let refused = leader.change_membership(&earlier, &SetVoters(first([NodeId(1)]))).await;
     assert!(matches!(refused, Err(Error::Refused { .. })), "{refused:?}");
     assert_eq!(leader.membership().voters, first(ALL));
-}
-
-#[tokio::test(start_paused = true)]
-async fn nothing_with_a_generation_is_written_below_its_feature_level() {
-    let cluster = Cluster::start_at(FeatureLevel::BASE, config()).await;
-    cluster.start_shard(SHARD, &[1]).await;
-    let leader = cluster.shard(cluster.leader(SHARD).await, SHARD);
-    let id = ReplicaId { node: NodeId(2), ..REBUILT };
-    for refused in [
-        start_replica(&cluster, id).await.map(drop),
-        change(&leader, AddLearners([id].into())).await,
-        cluster.host(NodeId(1)).remove_replica(SHARD, Generation::FIRST).await,
-    ] {
-        assert!(refused.unwrap_err().to_string().contains("feature level 3 is required"));
-    }
-    assert_eq!(cluster.stores[&id.node].shards().unwrap(), []);
 }

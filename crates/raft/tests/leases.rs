@@ -4,7 +4,7 @@ use crate::harness::{Cluster, SHARD, change, command, config, first, offset};
 use bytes::Bytes;
 use flotilla_raft::{Config, Inbound, MembershipChange, PeerState};
 use flotilla_testkit::eventually;
-use flotilla_types::{FeatureLevel, NodeId};
+use flotilla_types::NodeId;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -43,20 +43,17 @@ async fn reads_of_an_active_shard_take_no_round_trip() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_of_a_quiesced_shard_take_round_trips_only_without_support() {
-    // 8 s at a lease of 900 ms.
-    for (level, barriers) in [(FeatureLevel::V0_2, 9), (FeatureLevel::V0_3, 0)] {
-        let cluster = Cluster::start_at(level, Config { rest_after_ms: 300, ..Config::default() }).await;
-        cluster.start_shard(SHARD, &[1, 2, 3]).await;
-        let leader = cluster.leader(SHARD).await;
-        sleep(Duration::from_secs(5)).await;
-        for _ in 0..400 {
-            cluster.shard(leader, SHARD).confirm_leadership().await.unwrap();
-            sleep(Duration::from_millis(20)).await;
-        }
-        assert_eq!(cluster.host(leader).metrics().read_barriers.get(), barriers);
-        assert!(cluster.nodes.keys().all(|id| cluster.shard(*id, SHARD).is_quiesced()));
+async fn reads_of_a_quiesced_shard_take_no_round_trips() {
+    let cluster = Cluster::start(3, Config { rest_after_ms: 300, ..Config::default() }).await;
+    cluster.start_shard(SHARD, &[1, 2, 3]).await;
+    let leader = cluster.leader(SHARD).await;
+    sleep(Duration::from_secs(5)).await;
+    for _ in 0..400 {
+        cluster.shard(leader, SHARD).confirm_leadership().await.unwrap();
+        sleep(Duration::from_millis(20)).await;
     }
+    assert_eq!(cluster.host(leader).metrics().read_barriers.get(), 0);
+    assert!(cluster.nodes.keys().all(|id| cluster.shard(*id, SHARD).is_quiesced()));
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, SHARD, offset};
 use flotilla_machine::Kind;
 use flotilla_raft::{Config, Leadership};
-use flotilla_types::{FeatureLevel, NodeId, ShardId};
+use flotilla_types::{NodeId, ShardId};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -11,15 +11,14 @@ use tokio::time::sleep;
 const PARTITIONS: u32 = 16;
 const INTERVAL: Duration = Duration::from_millis(300);
 const LEADER: NodeId = NodeId(1);
-const LEVELS: [FeatureLevel; 3] = [FeatureLevel::BASE, FeatureLevel::V0_2, FeatureLevel::V0_3];
 
 fn shards() -> impl Iterator<Item = ShardId> {
     (0..PARTITIONS).map(|number| ShardId(SHARD.0 + number))
 }
 
 /// Node 1 leads all partitions.
-async fn start(level: FeatureLevel, rest_after_ms: u64) -> Cluster {
-    let cluster = Cluster::start_at(level, Config { rest_after_ms, ..Config::default() }).await;
+async fn start(rest_after_ms: u64) -> Cluster {
+    let cluster = Cluster::start(3, Config { rest_after_ms, ..Config::default() }).await;
     for shard in shards() {
         cluster.start_shard(shard, &[1, 2, 3]).await;
         cluster.append(shard, b"first").await;
@@ -39,26 +38,24 @@ fn take_frames(cluster: &Cluster) -> u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_followers_of_old_releases_get_periodic_heartbeats() {
-    // Six liveness frames, and either a request and a response for each follower, or a probe in every second interval.
-    for (level, per_interval) in LEVELS.into_iter().zip([6 + 4 * PARTITIONS, 6, 6 + 3]) {
-        let cluster = start(level, 0).await;
-        let before = leaderships(&cluster);
-        sleep(48 * INTERVAL).await;
-        assert_eq!(take_frames(&cluster), 48 * per_interval, "level {level}");
-        for shard in shards() {
-            cluster.shard(LEADER, shard).confirm_leadership().await.unwrap();
-            assert_eq!(offset(&cluster.append(shard, b"second").await), 1);
-            cluster.converge(shard).await;
-        }
-        assert_eq!(leaderships(&cluster), before, "level {level}");
+async fn followers_get_no_periodic_heartbeats() {
+    let cluster = start(0).await;
+    let before = leaderships(&cluster);
+    sleep(48 * INTERVAL).await;
+    // Six liveness frames, and six probes in every second interval.
+    assert_eq!(take_frames(&cluster), 48 * (6 + 3));
+    for shard in shards() {
+        cluster.shard(LEADER, shard).confirm_leadership().await.unwrap();
+        assert_eq!(offset(&cluster.append(shard, b"second").await), 1);
+        cluster.converge(shard).await;
     }
+    assert_eq!(leaderships(&cluster), before);
 }
 
 #[tokio::test(start_paused = true)]
 async fn reads_of_idle_partitions_cost_no_frames_and_a_write_only_its_own() {
     for rest_after_ms in [0, 1000] {
-        let cluster = start(FeatureLevel::V0_3, rest_after_ms).await;
+        let cluster = start(rest_after_ms).await;
         for written in shards() {
             cluster.append(written, b"second").await;
             for _ in 0..4 {
@@ -76,9 +73,9 @@ async fn reads_of_idle_partitions_cost_no_frames_and_a_write_only_its_own() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_leader_is_replaced_in_time() {
-    for (level, rest_after_ms) in LEVELS.into_iter().flat_map(|level| [(level, 0), (level, 1000)]) {
+    for rest_after_ms in [0, 1000] {
         for (loss, within_ms) in [("crash", 100), ("silence", 1900), ("stopped replicas", 4600)] {
-            let mut cluster = start(level, rest_after_ms).await;
+            let mut cluster = start(rest_after_ms).await;
             match loss {
                 "crash" => cluster.crash(LEADER),
                 "silence" => cluster.net.isolate(LEADER),
@@ -88,10 +85,7 @@ async fn a_lost_leader_is_replaced_in_time() {
             }
             sleep(Duration::from_millis(within_ms)).await;
             for now in leaderships(&cluster) {
-                assert!(
-                    now.leader.is_some_and(|leader| leader != LEADER),
-                    "{loss} at level {level}: {now:?}"
-                );
+                assert!(now.leader.is_some_and(|leader| leader != LEADER), "{loss}: {now:?}");
             }
         }
     }
@@ -100,27 +94,25 @@ async fn a_lost_leader_is_replaced_in_time() {
 /// openraft's own leases have expired, so they would not stop these candidates.
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_is_cut_off_or_restarts_does_not_depose_the_leader() {
-    for level in LEVELS {
-        let mut cluster = start(level, 1000).await;
-        let before = leaderships(&cluster);
-        cluster.net.cut(LEADER, NodeId(3));
-        sleep(20 * INTERVAL).await;
-        cluster.net.heal();
-        cluster.crash(NodeId(3));
-        cluster.revive(NodeId(3)).await;
-        for shard in shards() {
-            cluster.host(NodeId(3)).start_shard(shard, Kind::Partition, None).await.unwrap();
-            sleep(INTERVAL).await;
-        }
-        sleep(20 * INTERVAL).await;
-        assert_eq!(leaderships(&cluster), before, "level {level}");
-        assert_eq!(cluster.host(NodeId(3)).metrics().shards_resting.get(), i64::from(PARTITIONS));
+    let mut cluster = start(1000).await;
+    let before = leaderships(&cluster);
+    cluster.net.cut(LEADER, NodeId(3));
+    sleep(20 * INTERVAL).await;
+    cluster.net.heal();
+    cluster.crash(NodeId(3));
+    cluster.revive(NodeId(3)).await;
+    for shard in shards() {
+        cluster.host(NodeId(3)).start_shard(shard, Kind::Partition, None).await.unwrap();
+        sleep(INTERVAL).await;
     }
+    sleep(20 * INTERVAL).await;
+    assert_eq!(leaderships(&cluster), before);
+    assert_eq!(cluster.host(NodeId(3)).metrics().shards_resting.get(), i64::from(PARTITIONS));
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_loss_of_a_follower_wakes_no_partition_and_ends_no_lease() {
-    let mut cluster = start(FeatureLevel::V0_3, 1000).await;
+    let mut cluster = start(1000).await;
     let wakes = |cluster: &Cluster| [1, 2].map(|id| cluster.host(NodeId(id)).metrics().wakes.get());
     let before = wakes(&cluster);
     for step in 0..60 {
@@ -137,7 +129,7 @@ async fn the_loss_of_a_follower_wakes_no_partition_and_ends_no_lease() {
 
 #[tokio::test(start_paused = true)]
 async fn an_election_leaves_the_leases_of_other_partitions_intact() {
-    let cluster = start(FeatureLevel::V0_3, 1000).await;
+    let cluster = start(1000).await;
     cluster.host(LEADER).stop_shard(SHARD).await;
     for _ in 0..400 {
         sleep(Duration::from_millis(10)).await;

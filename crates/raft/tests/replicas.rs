@@ -192,8 +192,7 @@ async fn a_replica_keeps_applied_entries_that_the_majority_has_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_shard_stops_alone() {
-    // At this level, each batch has its own entry.
-    let cluster = Cluster::start_at(flotilla_types::FeatureLevel::BASE, config()).await;
+    let cluster = Cluster::start(3, config()).await;
     let other = flotilla_types::ShardId(SHARD.0 + 1);
     cluster.start_shard(SHARD, &[1, 2, 3]).await;
     cluster.start_shard(other, &[1, 2, 3]).await;
@@ -202,7 +201,8 @@ async fn a_broken_shard_stops_alone() {
     // replica never learns that the audit was committed.
     for _ in 0..4200 {
         let leader = cluster.shard(cluster.leader(SHARD).await, SHARD);
-        drop(leader.propose(command(b"x"), Bytes::from_static(b"x")));
+        // Batches would share entries.
+        drop(leader.propose(Command::Trim { log_start: Offset(0), now: 0 }, Bytes::new()));
     }
     cluster.append(SHARD, b"x").await;
     let bad = Command::Audit { at: flotilla_types::LogIndex(4096), chain: 7 };

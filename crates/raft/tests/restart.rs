@@ -80,8 +80,7 @@ async fn a_restarted_leader_does_not_resume_its_term_over_entries_that_it_lost()
 /// and hands leadership back: the shard is served at once, without new entries in their place.
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_log_was_truncated_serves_at_once() {
-    // At this level, each batch has its own entry.
-    let mut cluster = Cluster::start_at(flotilla_types::FeatureLevel::BASE, config()).await;
+    let mut cluster = Cluster::start(3, config()).await;
     cluster.start_shard(SHARD, &[1, 2, 3]).await;
     cluster.append(SHARD, b"x").await;
     assert_eq!(cluster.leader(SHARD).await, LEADER);
@@ -92,8 +91,11 @@ async fn a_leader_whose_log_was_truncated_serves_at_once() {
 
     cluster.net.isolate(LEADER);
     let leader = cluster.shard(LEADER, SHARD);
+    // Adjacent batches would share an entry.
+    let trim = flotilla_machine::Command::Trim { log_start: flotilla_types::Offset(0), now: 0 };
+    let pair = [(command(b"lost"), Bytes::from_static(b"lost")), (trim, Bytes::new())];
     let lost: Vec<_> =
-        (0..50).map(|_| leader.propose(command(b"lost"), Bytes::from_static(b"lost"))).collect();
+        pair.into_iter().cycle().take(50).map(|(command, body)| leader.propose(command, body)).collect();
     eventually("entries that only the leader has", || (log_end(&cluster) == before + 50).then_some(())).await;
     drop((leader, lost));
     cluster.crash(LEADER);

@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, SHARD, command, offset};
 use flotilla_raft::store::Store;
 use flotilla_raft::{Config, Fault};
-use flotilla_types::{FeatureLevel, NodeId};
+use flotilla_types::NodeId;
 use futures::FutureExt;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -80,14 +80,8 @@ async fn a_stalled_leader_is_replaced_only_by_a_node_that_works() {
 /// openraft cannot hand over a shard whose core waits for the disk. A disk that is only busy moves no leader.
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_core_waits_for_its_disk_is_replaced_if_the_disk_hangs() {
-    for (level, hanging, is_replaced) in [
-        (FeatureLevel::LATEST, &[1][..], true),
-        (FeatureLevel::V0_3, &[1], true),
-        (FeatureLevel::LATEST, &[1, 2, 3], false),
-        (FeatureLevel::V0_3, &[1, 2, 3], false),
-        (FeatureLevel::LATEST, &[], false),
-    ] {
-        let cluster = Cluster::start_at(level, Config::default()).await;
+    for (hanging, is_replaced) in [(&[1][..], true), (&[1, 2, 3], false), (&[], false)] {
+        let cluster = Cluster::start(3, Config::default()).await;
         cluster.start_shard(SHARD, &[1, 2, 3]).await;
         cluster.append(SHARD, b"first").await;
         let _whole_write_queue = cluster.nodes[&LEADER].store.reserve(1 << 30).await;
@@ -97,7 +91,7 @@ async fn a_leader_whose_core_waits_for_its_disk_is_replaced_if_the_disk_hangs() 
         sleep(Duration::from_secs(10)).await;
         assert!(shard.commit_wait() > Some(Duration::from_secs(9)));
         let found = (cluster.leader(SHARD).await != LEADER, !shard.leadership().can_serve());
-        assert_eq!(found, (is_replaced, is_replaced), "level {level}, {hanging:?}");
+        assert_eq!(found, (is_replaced, is_replaced), "{hanging:?}");
         if is_replaced {
             assert_eq!(offset(&cluster.append(SHARD, b"second").await), 1);
         }

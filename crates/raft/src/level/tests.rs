@@ -15,6 +15,7 @@ use std::time::Duration;
 
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 const SHARD: ShardId = ShardId::FIRST_PARTITION;
+const OLD_BUILD: LevelRange = LevelRange::up_to(FeatureLevel::OLDEST);
 
 struct Unobserved;
 
@@ -31,7 +32,7 @@ impl Observer for Unobserved {
 /// Keep the host: the network holds it weakly.
 async fn start(network: &Arc<MemoryNetwork>, node: NodeId, supported: LevelRange) -> Arc<Host> {
     let store = MemoryStore::new(Identity::new(ClusterId(uuid::Uuid::from_u128(1)), node));
-    let store = Arc::new(store.with_level(NodeLevel::in_memory(supported, FeatureLevel::BASE)));
+    let store = Arc::new(store.with_level(NodeLevel::in_memory(supported, FeatureLevel::OLDEST)));
     let transport = Arc::new(network.transport(node, &NODES, Process::default()));
     let (clock, random) = (Arc::new(SystemClock::new()), Arc::new(Seeded::new(1)));
     let host = Host::start(Config::default(), node, store, transport, Arc::new(Unobserved), clock, random);
@@ -50,19 +51,19 @@ async fn lead_alone(host: &Arc<Host>) -> Arc<Shard> {
 async fn a_command_above_the_level_is_refused_before_it_is_written() {
     let network = Arc::default();
     let host = start(&network, NODES[0], LevelRange::SUPPORTED).await;
-    let _old = start(&network, NODES[1], LevelRange::BASE).await;
+    let _old = start(&network, NODES[1], OLD_BUILD).await;
     let shard = lead_alone(&host).await;
     let last = shard.log.last();
     let refused = shard.offer(Data::new(Bytes::from_static(&[1, 255]), Bytes::new()), false).await;
     let Err(ProposeError::LevelTooLow(error)) = refused else { panic!("{refused:?}") };
-    assert!(error.to_string().contains("node 2 supports only level 0"), "{error}");
+    assert!(error.to_string().contains("node 2 supports only level 17"), "{error}");
     assert_eq!(shard.log.last(), last);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_frame_raises_the_level_of_its_receiver_only_if_the_build_supports_it() {
     for (supported, expected) in
-        [(LevelRange::SUPPORTED, FeatureLevel::LATEST), (LevelRange::BASE, FeatureLevel::BASE)]
+        [(LevelRange::SUPPORTED, FeatureLevel::LATEST), (OLD_BUILD, FeatureLevel::OLDEST)]
     {
         let host = start(&Arc::default(), NODES[0], supported).await;
         // Its header is invalid, so it is counted if it is processed.
@@ -79,17 +80,6 @@ async fn the_level_reaches_peers_without_the_controller() {
     let one = start(&network, NODES[0], LevelRange::SUPPORTED).await;
     let two = start(&network, NODES[1], LevelRange::SUPPORTED).await;
     assert!(one.adopt_level(FeatureLevel::LATEST));
-    let raised = two.links.level.exceeds(FeatureLevel::BASE);
+    let raised = two.links.level.exceeds(FeatureLevel::OLDEST);
     tokio::time::timeout(Duration::from_secs(60), raised).await.expect("liveness frames carry the level");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_frame_of_a_kind_without_a_level_is_not_sent() {
-    let network = Arc::default();
-    let one = start(&network, NODES[0], LevelRange::SUPPORTED).await;
-    let _two = start(&network, NODES[1], LevelRange::SUPPORTED).await;
-    let frame = wire::frame(FrameKind::Answer, SHARD, Bytes::new());
-    let error = one.links.send(NODES[1], Frame { kind: 255, ..frame.clone() }).await.unwrap_err();
-    assert!(error.to_string().contains("the cluster is at level 0"), "{error}");
-    assert_eq!(one.links.send(NODES[1], frame).await, Ok(()));
 }

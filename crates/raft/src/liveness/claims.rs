@@ -5,7 +5,7 @@
 //! node that restarts has another incarnation, and its table starts anew.
 
 use crate::status::KnownLeaders;
-use crate::wire::liveness::{LeaderClaim, Liveness};
+use crate::wire::liveness::{ClaimUpdate, LeaderClaim};
 use flotilla_types::{NodeId, ShardId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,8 +72,7 @@ impl Claims {
         self.peers.get(&peer).is_some_and(|peer| peer.led.get(&shard) == Some(&term))
     }
 
-    /// Notes whether this node leads a shard, and whether the shard is quiesced. Returns true if that is
-    /// news.
+    /// Notes whether this node leads a shard. Returns true if that is news.
     pub fn lead(&mut self, led: LeaderClaim) -> bool {
         let before = self.led.get(&led.shard).copied();
         match before {
@@ -98,12 +97,12 @@ impl Claims {
     /// Notes a leader that consensus reported on this node.
     pub fn observe(&mut self, shard: ShardId, leader: NodeId, term: Term) {
         if leader != self.node {
-            self.learn(leader, LeaderClaim { shard, term, leads: true, quiesced: false });
+            self.learn(leader, LeaderClaim { shard, term, leads: true });
         }
     }
 
     fn learn(&mut self, leader: NodeId, led: LeaderClaim) {
-        let LeaderClaim { shard, term, leads, .. } = led;
+        let LeaderClaim { shard, term, leads } = led;
         let known = self.known.get(&shard).copied();
         if leads {
             if known.is_none_or(|(_, known)| known < term) {
@@ -123,7 +122,7 @@ impl Claims {
     }
 
     /// The next frame for `peer`. With `news_only`, it has only the changes that were not sent yet.
-    pub fn frame(&mut self, peer: NodeId, news_only: bool) -> Liveness {
+    pub fn frame(&mut self, peer: NodeId, news_only: bool) -> ClaimUpdate {
         let state = self.peers.entry(peer).or_default();
         // A regular frame repeats what was not confirmed; a news frame continues after what was sent.
         let from_version = if news_only { state.sent.max(state.has) } else { state.has };
@@ -138,11 +137,11 @@ impl Claims {
         }
         state.sent = to_version;
         let seen = (state.incarnation, state.have);
-        Liveness { incarnation: self.incarnation, seen, from_version, to_version, led, ..Liveness::default() }
+        ClaimUpdate { incarnation: self.incarnation, seen, from_version, to_version, led }
     }
 
     /// Processes a frame from a peer.
-    pub fn hear(&mut self, from: NodeId, frame: Liveness) -> News {
+    pub fn hear(&mut self, from: NodeId, frame: ClaimUpdate) -> News {
         let state = self.peers.entry(from).or_default();
         let mut news = News {
             restarted: state.incarnation != 0 && state.incarnation != frame.incarnation,
@@ -213,8 +212,8 @@ mod tests {
     const A: NodeId = NodeId(1);
     const B: NodeId = NodeId(2);
 
-    fn led(shard: u32, term: u64, quiesced: bool) -> LeaderClaim {
-        LeaderClaim { shard: ShardId(shard), term: Term(term), leads: true, quiesced }
+    fn led(shard: u32, term: u64) -> LeaderClaim {
+        LeaderClaim { shard: ShardId(shard), term: Term(term), leads: true }
     }
 
     /// One frame in each direction.
@@ -227,19 +226,19 @@ mod tests {
     #[test]
     fn leaders_travel_as_deltas() {
         let (mut a, mut b) = (Claims::new(A, 7), Claims::new(B, 8));
-        a.lead(led(5, 1, false));
-        a.lead(led(6, 1, false));
+        a.lead(led(5, 1));
+        a.lead(led(6, 1));
         let (_, news) = exchange(&mut a, &mut b);
-        assert_eq!(news.led, [led(5, 1, false), led(6, 1, false)]);
+        assert_eq!(news.led, [led(5, 1), led(6, 1)]);
         assert_eq!(b.known.get(&ShardId(5)), Some(&(A, Term(1))));
         // Once confirmed, an entry is not sent again unless it changes.
-        assert!(!a.lead(led(5, 1, false)));
-        a.lead(led(5, 1, true));
-        assert_eq!(a.frame(B, true).led, [led(5, 1, true)]);
+        assert!(!a.lead(led(5, 1)));
+        a.lead(led(5, 2));
+        assert_eq!(a.frame(B, true).led, [led(5, 2)]);
         assert_eq!(a.frame(B, true).led, []);
         // That frame was lost: the regular one repeats it.
         let (_, news) = exchange(&mut a, &mut b);
-        assert_eq!(news.led, [led(5, 1, true)]);
+        assert_eq!(news.led, [led(5, 2)]);
         assert_eq!(exchange(&mut a, &mut b).1.led, []);
     }
 
@@ -247,9 +246,9 @@ mod tests {
     fn older_terms_do_not_come_back() {
         let mut b = Claims::new(B, 8);
         b.observe(ShardId(5), B, Term(3));
-        b.lead(led(5, 3, false));
+        b.lead(led(5, 3));
         let mut a = Claims::new(A, 7);
-        a.lead(led(5, 2, false));
+        a.lead(led(5, 2));
         exchange(&mut a, &mut b);
         assert_eq!(b.known.get(&ShardId(5)), Some(&(B, Term(3))));
         assert_eq!(a.known.get(&ShardId(5)), Some(&(B, Term(3))));
@@ -258,38 +257,38 @@ mod tests {
     #[test]
     fn a_restart_is_noticed_and_its_table_told_anew() {
         let (mut a, mut b) = (Claims::new(A, 7), Claims::new(B, 8));
-        b.lead(led(1, 1, false));
+        b.lead(led(1, 1));
         exchange(&mut a, &mut b);
         exchange(&mut a, &mut b);
         let mut b = Claims::new(B, 9);
-        b.lead(led(2, 1, false));
+        b.lead(led(2, 1));
         let (news, _) = exchange(&mut a, &mut b);
-        assert!(news.restarted && news.led == [led(2, 1, false)]);
+        assert!(news.restarted && news.led == [led(2, 1)]);
         // The restarted node gets the whole table.
-        a.lead(led(3, 1, false));
+        a.lead(led(3, 1));
         let (_, news) = exchange(&mut a, &mut b);
-        assert_eq!(news.led, [led(3, 1, false)]);
+        assert_eq!(news.led, [led(3, 1)]);
     }
 
     #[test]
     fn what_a_node_leads_no_more_is_forgotten_once_its_peers_know() {
         let (mut a, mut b) = (Claims::new(A, 7), Claims::new(B, 8));
-        (0..10).for_each(|shard| assert!(a.lead(led(shard, 1, false))));
+        (0..10).for_each(|shard| assert!(a.lead(led(shard, 1))));
         exchange(&mut a, &mut b);
-        (1..10).for_each(|shard| assert!(a.lead(LeaderClaim { leads: false, ..led(shard, 1, false) })));
+        (1..10).for_each(|shard| assert!(a.lead(LeaderClaim { leads: false, ..led(shard, 1) })));
         assert_eq!(a.led.len(), 10, "not told yet");
         exchange(&mut a, &mut b);
         assert_eq!((a.led.len(), a.changes.len(), a.ended.len()), (1, 1, 0));
         assert_eq!(b.known.keys().copied().collect::<Vec<_>>(), [ShardId(0)]);
-        a.lead(led(5, 2, false));
-        assert_eq!(exchange(&mut a, &mut b).1.led, [led(5, 2, false)]);
+        a.lead(led(5, 2));
+        assert_eq!(exchange(&mut a, &mut b).1.led, [led(5, 2)]);
     }
 
     #[test]
     fn a_long_table_takes_several_frames() {
         let (mut a, mut b) = (Claims::new(A, 7), Claims::new(B, 8));
         for shard in 0..FRAME_MAX_ENTRIES as u32 + 10 {
-            a.lead(led(shard, 1, false));
+            a.lead(led(shard, 1));
         }
         let (_, first) = exchange(&mut a, &mut b);
         let (_, second) = exchange(&mut a, &mut b);

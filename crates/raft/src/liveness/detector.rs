@@ -223,44 +223,35 @@ impl Detector {
     /// The latency of a reachable peer's smallest syncs, and the recent round trip to it.
     pub fn base_latencies(&self, peer: NodeId) -> Option<(Duration, Duration)> {
         let peer = self.peers.get(&peer).filter(|peer| peer.is_reachable())?;
-        Some((peer.report.as_ref()?.disk?.base_latency, peer.round_trip_base.unwrap_or_default()))
+        Some((peer.report.as_ref()?.disk.base_latency, peer.round_trip_base.unwrap_or_default()))
     }
 
     /// The size of a peer's commits, if its disk's bandwidth limits them.
     pub fn commit_bytes(&self, peer: NodeId) -> Option<usize> {
-        self.peers.get(&peer)?.report.as_ref()?.disk?.commit_bytes
+        self.peers.get(&peer)?.report.as_ref()?.disk.commit_bytes
     }
 
-    /// Without a report on the disk, a slow disk is reported as slow request threads, so that the node is given no leaders.
-    pub fn report(&self, to: NodeId, data_connections: u8, disk: Option<DiskReport>) -> Report {
+    pub fn report(&self, to: NodeId, data_connections: u8, disk: DiskReport) -> Report {
         let (peer, own) = (self.peers.get(&to), self.vitals.conditions(&self.config));
-        let hides_disk =
-            disk.is_none() && own.disk != Condition::Running && own.requests == Condition::Running;
         let faulty = self.peers.iter().filter(|(_, peer)| peer.is_member && !peer.is_reachable());
         Report {
             data_connections,
             observed: peer.and_then(|peer| peer.observed(&self.config)),
             wants_large_probes: peer
                 .is_some_and(|peer| peer.data_idle.iter().any(|idle| *idle >= doubt_after(&self.config))),
-            requests: if hides_disk { Condition::Slow } else { own.requests },
+            requests: own.requests,
             disk,
             sends_huge_frames: !self.huge_frames_for.is_zero(),
             faults: faulty.filter_map(|(id, peer)| Some((*id, peer.verdict.fault?))).collect(),
         }
     }
 
-    pub fn hear(
-        &mut self,
-        from: NodeId,
-        report: Option<Report>,
-        is_connected: bool,
-        now: Monotonic,
-    ) -> Vec<Change> {
+    pub fn hear(&mut self, from: NodeId, report: Report, is_connected: bool, now: Monotonic) -> Vec<Change> {
         let peer = self.peers.entry(from).or_insert_with(|| Peer::new(now));
-        let connections = report.as_ref().map_or(0, |report| report.data_connections.into());
-        peer.data_idle.resize(connections, doubt_after(&self.config));
+        peer.data_idle.resize(report.data_connections.into(), doubt_after(&self.config));
         peer.connection = if is_connected { PeerState::Up } else { PeerState::Down };
-        (peer.report, peer.heard_at, peer.is_heard, peer.silence) = (report, Some(now), true, Duration::ZERO);
+        (peer.report, peer.heard_at, peer.is_heard, peer.silence) =
+            (Some(report), Some(now), true, Duration::ZERO);
         self.judge(now)
     }
 

@@ -11,8 +11,7 @@
 
 use crate::types::{Vote, node};
 use crate::wire::liveness::{Echo, Notice, Promise};
-use flotilla_store::NodeLevel;
-use flotilla_types::{Clock, FeatureLevel, Monotonic, Mutant, NodeId, ShardId, planted};
+use flotilla_types::{Clock, Monotonic, Mutant, NodeId, ShardId, planted};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -27,19 +26,18 @@ pub(crate) struct Support {
     pub incarnation: u64,
     /// Notified when a peer should get a frame before the next interval.
     pub news: Notify,
-    level: Arc<NodeLevel>,
     clock: Arc<dyn Clock>,
     duration: Duration,
     /// When the promises of this node's previous run have expired.
-    inherited_until: Option<Monotonic>,
+    inherited_until: Monotonic,
     pairs: Mutex<BTreeMap<NodeId, Pair>>,
     released: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Pair {
-    /// The peer's incarnation, and whether it sends promises.
-    identity: (u64, bool),
+    /// The peer's incarnation; 0 before its first frame.
+    incarnation: u64,
     is_due: bool,
     /// The time in the peer's last frame, and when that arrived.
     heard: Option<(Monotonic, Monotonic)>,
@@ -62,19 +60,12 @@ pub(crate) struct Standing {
 }
 
 impl Support {
-    pub fn new(
-        (node, incarnation): (NodeId, u64),
-        level: Arc<NodeLevel>,
-        clock: Arc<dyn Clock>,
-        duration: Duration,
-    ) -> Self {
+    pub fn new((node, incarnation): (NodeId, u64), clock: Arc<dyn Clock>, duration: Duration) -> Self {
         Self {
             node,
             incarnation,
             news: Notify::new(),
-            inherited_until: (level.current() >= FeatureLevel::V0_3)
-                .then(|| clock.monotonic().plus(duration)),
-            level,
+            inherited_until: clock.monotonic().plus(duration),
             clock,
             duration,
             pairs: Mutex::default(),
@@ -82,12 +73,8 @@ impl Support {
         }
     }
 
-    pub fn is_enabled(&self) -> bool {
-        self.level.current() >= FeatureLevel::V0_3
-    }
-
     fn pair(&self, peer: NodeId) -> MappedMutexGuard<'_, Pair> {
-        let new = || Pair { promised_until: self.inherited_until, ..Pair::default() };
+        let new = || Pair { promised_until: Some(self.inherited_until), ..Pair::default() };
         MutexGuard::map(self.pairs.lock(), |pairs| pairs.entry(peer).or_insert_with(new))
     }
 
@@ -114,14 +101,14 @@ impl Support {
         }
     }
 
-    /// Returns true if the peer has restarted or begun to send promises. It has no record of earlier withdrawals then.
-    pub fn identify(&self, peer: NodeId, identity: (u64, bool), number: u64) -> bool {
-        if self.pair(peer).identity == identity {
+    /// Returns true if the peer has restarted. It has no record of earlier withdrawals then.
+    pub fn identify(&self, peer: NodeId, incarnation: u64, number: u64) -> bool {
+        if self.pair(peer).incarnation == incarnation {
             return false;
         }
         self.end_leases(peer, number);
         let mut pair = self.pair(peer);
-        (pair.identity, pair.heard, pair.received, pair.lease_until) = (identity, None, 0, None);
+        (pair.incarnation, pair.heard, pair.received, pair.lease_until) = (incarnation, None, 0, None);
         drop(pair);
         self.send_soon(peer);
         true
@@ -139,7 +126,7 @@ impl Support {
         let heard = pair.heard.filter(|_| !omits_withdrawal);
         Promise {
             sent_at: now,
-            addressee: pair.identity.0,
+            addressee: pair.incarnation,
             echo: heard.map(|(sent_at, at)| Echo { sent_at, held: now.since(at), duration: self.duration }),
             received: pair.received,
             confirmed: pair.confirmed,
@@ -163,7 +150,7 @@ impl Support {
     ) -> Option<Duration> {
         let is_awaited = self.unseen(peer, promise).iter().any(is_withdrawal);
         let (mut pair, now) = (self.pair(peer), self.clock.monotonic());
-        if pair.identity.0 != incarnation {
+        if pair.incarnation != incarnation {
             return None;
         }
         pair.received = pair.received.max(promise.confirmed.saturating_add(promise.notices.len() as u64));
@@ -200,7 +187,7 @@ impl Support {
     pub async fn before_vote(&self, shard: ShardId, old: Vote, new: Vote) {
         let leader = node(old.leader_id.voted_for);
         let leaves_leader = old.committed && leader != self.node && leader != node(new.leader_id.voted_for);
-        if !leaves_leader || !self.is_enabled() || planted(Mutant::VoteDuringSupport) {
+        if !leaves_leader || planted(Mutant::VoteDuringSupport) {
             return;
         }
         let (position, promised_until) = {

@@ -20,12 +20,11 @@ pub(crate) struct LeaderClaim {
     pub term: Term,
     /// False if the sender no longer leads it.
     pub leads: bool,
-    /// Stops the election timers of nodes below feature level 16.
-    pub quiesced: bool,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Liveness {
+/// Changes of the sender's table of [claims](crate::liveness::claims).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClaimUpdate {
     /// A new random number for each start of a node.
     pub incarnation: u64,
     /// The receiver's incarnation, and the version of its table that the sender has.
@@ -34,14 +33,11 @@ pub(crate) struct Liveness {
     pub from_version: u64,
     pub to_version: u64,
     pub led: Vec<LeaderClaim>,
-    /// From feature level 15. Release 0.2 multiplies the election timeout of the claimed partitions by this byte.
-    pub suspends_timers: bool,
-    /// From feature level 16.
-    pub extension: Option<Extension>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Extension {
+pub(crate) struct Liveness {
+    pub claims: ClaimUpdate,
     pub report: Report,
     pub promise: Promise,
 }
@@ -69,8 +65,8 @@ pub(crate) struct Report {
     pub requests: Condition,
     /// The sender's faulty links.
     pub faults: BTreeMap<NodeId, Fault>,
-    /// From feature level 17. It is encoded at the end of the frame.
-    pub disk: Option<DiskReport>,
+    /// Encoded at the end of the frame.
+    pub disk: DiskReport,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,60 +119,48 @@ pub(crate) fn probe(shard: ShardId, is_large: bool) -> Frame {
     Frame { lane: Lane::Data, ..frame(FrameKind::Probe, shard, header) }
 }
 
-pub(crate) fn encode(liveness: &Liveness) -> Frame {
-    let mut out = versioned(160 + liveness.led.len() * 13);
-    out.put_u64_le(liveness.incarnation);
-    out.put_u64_le(liveness.seen.0);
-    out.put_u64_le(liveness.seen.1);
-    out.put_u64_le(liveness.from_version);
-    out.put_u64_le(liveness.to_version);
-    out.put_u32_le(liveness.led.len() as u32);
-    for led in &liveness.led {
+pub(crate) fn encode(Liveness { claims, report, promise }: &Liveness) -> Frame {
+    let mut out = versioned(160 + claims.led.len() * 13);
+    out.put_u64_le(claims.incarnation);
+    out.put_u64_le(claims.seen.0);
+    out.put_u64_le(claims.seen.1);
+    out.put_u64_le(claims.from_version);
+    out.put_u64_le(claims.to_version);
+    out.put_u32_le(claims.led.len() as u32);
+    for led in &claims.led {
         out.put_u32_le(led.shard.0);
         out.put_u64_le(led.term.0);
-        out.put_u8(u8::from(led.leads) | u8::from(led.quiesced) << 1);
+        out.put_flag(led.leads);
     }
-    if liveness.suspends_timers || liveness.extension.is_some() {
-        out.put_u8(u8::MAX);
-    }
-    if let Some(Extension { report, promise }) = &liveness.extension {
-        put_report(&mut out, report);
-        put_promise(&mut out, promise);
-        if let Some(disk) = report.disk {
-            out.put_u8(disk.condition as u8);
-            out.put_flag(disk.is_full);
-            out.put_u64_le(disk.base_latency.as_micros() as u64);
-            out.put_u64_le(disk.commit_bytes.unwrap_or(0) as u64);
-        }
-    }
+    // Unused, but part of the layout.
+    out.put_u8(u8::MAX);
+    put_report(&mut out, report);
+    put_promise(&mut out, promise);
+    out.put_u8(report.disk.condition as u8);
+    out.put_flag(report.disk.is_full);
+    out.put_u64_le(report.disk.base_latency.as_micros() as u64);
+    out.put_u64_le(report.disk.commit_bytes.unwrap_or(0) as u64);
     frame(FrameKind::Liveness, ShardId(0), with_crc(out))
 }
 
 pub(crate) fn decode(frame: &Frame) -> Result<Liveness, Malformed> {
-    let mut header = open(&frame.header)?;
-    let liveness = Liveness {
+    let header = &mut open(&frame.header)?;
+    let claims = ClaimUpdate {
         incarnation: header.u64()?,
         seen: (header.u64()?, header.u64()?),
         from_version: header.u64()?,
         to_version: header.u64()?,
-        led: (0..header.count(13)?).map(|_| claim(&mut header)).collect::<Result<_, _>>()?,
-        suspends_timers: header.end().is_err() && header.u8()? > 1,
-        extension: if header.end().is_ok() { None } else { Some(extension(&mut header)?) },
+        led: (0..header.count(13)?).map(|_| claim(header)).collect::<Result<_, _>>()?,
     };
-    header.end().map(|()| liveness)
-}
-
-fn extension(header: &mut Reader) -> Result<Extension, Malformed> {
+    let _unused = header.u8()?;
     let (mut report, promise) = (report(header)?, promise(header)?);
-    if header.end().is_err() {
-        report.disk = Some(DiskReport {
-            condition: condition(header)?,
-            is_full: header.flag()?,
-            base_latency: Duration::from_micros(header.u64()?),
-            commit_bytes: Some(header.u64()? as usize).filter(|bytes| *bytes > 0),
-        });
-    }
-    Ok(Extension { report, promise })
+    report.disk = DiskReport {
+        condition: condition(header)?,
+        is_full: header.flag()?,
+        base_latency: Duration::from_micros(header.u64()?),
+        commit_bytes: Some(header.u64()? as usize).filter(|bytes| *bytes > 0),
+    };
+    header.end().map(|()| Liveness { claims, report, promise })
 }
 
 fn condition(header: &mut Reader) -> Result<Condition, Malformed> {
@@ -191,7 +175,8 @@ fn condition(header: &mut Reader) -> Result<Condition, Malformed> {
 fn claim(header: &mut Reader) -> Result<LeaderClaim, Malformed> {
     let (shard, term) = (ShardId(header.u32()?), Term(header.u64()?));
     match header.u8()? {
-        flags @ 0..=3 => Ok(LeaderClaim { shard, term, leads: flags & 1 != 0, quiesced: flags & 2 != 0 }),
+        // Release 0.4.0 can repeat a claim from before its last upgrade, which has a second flag.
+        flags @ 0..=3 => Ok(LeaderClaim { shard, term, leads: flags & 1 != 0 }),
         _ => Err(Malformed("unknown flags")),
     }
 }
@@ -222,7 +207,7 @@ fn report(header: &mut Reader) -> Result<Report, Malformed> {
         faults: (0..header.count(5)?)
             .map(|_| Ok((NodeId(header.u32()?), fault(header.u8()?)?)))
             .collect::<Result<_, Malformed>>()?,
-        disk: None,
+        disk: DiskReport::default(),
     })
 }
 

@@ -2,13 +2,13 @@
 //! by changing every bit and cutting at every byte.
 
 use super::liveness::{
-    Condition, DiskReport, Echo, Extension, LeaderClaim, Liveness, Notice, Promise, Report,
+    ClaimUpdate, Condition, DiskReport, Echo, LeaderClaim, Liveness, Notice, Promise, Report,
 };
 use super::*;
 use crate::status::Fault;
 use flotilla_machine::Append;
 use flotilla_types::random::Seeded;
-use flotilla_types::{BatchHeader, LogId as Id, LogIndex, Random};
+use flotilla_types::{BatchHeader, LogId as Id, LogIndex, Random, Term};
 use openraft::Membership;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -57,19 +57,7 @@ fn request() -> AppendEntriesRequest<Types> {
     }
 }
 
-/// As older releases send it.
-fn quiesce(shards: &[QuiesceOffer]) -> Frame {
-    let mut out = versioned(8 + shards.len() * 28);
-    out.put_u32_le(shards.len() as u32);
-    for shard in shards {
-        out.put_u32_le(shard.shard.0);
-        out.put_log_id(&shard.last);
-        out.put_u64_le(shard.term.0);
-    }
-    frame(FrameKind::Quiesce, ShardId(0), with_crc(out))
-}
-
-fn extension() -> Extension {
+fn liveness_sample() -> Liveness {
     let time = Duration::from_micros;
     let report = Report {
         data_connections: 4,
@@ -77,7 +65,12 @@ fn extension() -> Extension {
         wants_large_probes: true,
         sends_huge_frames: false,
         requests: Condition::Slow,
-        disk: None,
+        disk: DiskReport {
+            condition: Condition::Stalled,
+            is_full: true,
+            base_latency: time(10),
+            commit_bytes: Some(11),
+        },
         faults: [(flotilla_types::NodeId(3), Fault::DataStalled)].into(),
     };
     let promise = Promise {
@@ -91,7 +84,9 @@ fn extension() -> Extension {
             (SHARD, Notice::Commit { term: Term(8), entry: id(8, 9) }),
         ],
     };
-    Extension { report, promise }
+    let led = vec![LeaderClaim { shard: SHARD, term: Term(3), leads: true }];
+    let claims = ClaimUpdate { incarnation: 5, seen: (6, 7), from_version: 8, to_version: 9, led };
+    Liveness { claims, report, promise }
 }
 
 /// Whether a frame decodes as its kind.
@@ -99,20 +94,9 @@ type IsRead = fn(&Frame) -> bool;
 
 /// A frame of each kind, with its decoder.
 fn frames() -> Vec<(Frame, IsRead)> {
-    let led = LeaderClaim { shard: SHARD, term: Term(3), leads: true, quiesced: true };
-    let told = Liveness {
-        incarnation: 5,
-        seen: (6, 7),
-        from_version: 8,
-        to_version: 9,
-        led: vec![led],
-        suspends_timers: true,
-        extension: Some(extension()),
-    };
     let mut asked = VoteRequest::new(vote_of(2), Some(id(1, 5)));
     asked.leadership_transfer_from = Some(vote_of(1));
     let piece = SnapshotPiece { transfer: 1, vote: vote_of(2), at: id(2, 3), total_bytes: 4, offset: 0 };
-    let offer = QuiesceOffer { shard: SHARD, last: id(1, 2), term: Term(3) };
     vec![
         (append(SHARD, Lane::Data, 1, &request()), |frame| read_append(frame).is_ok()),
         (vote(FrameKind::Vote, SHARD, &asked), |frame| read_vote(frame).is_ok()),
@@ -120,10 +104,9 @@ fn frames() -> Vec<(Frame, IsRead)> {
             read_transfer(frame).is_ok()
         }),
         (snapshot(SHARD, &piece, Bytes::from_static(b"rows")), |frame| read_snapshot(frame).is_ok()),
-        (liveness::encode(&told), |frame| liveness::decode(frame).is_ok()),
-        (quiesce(&[offer]), |frame| read_quiesce(frame).is_ok()),
+        (liveness::encode(&liveness_sample()), |frame| liveness::decode(frame).is_ok()),
         (resume(&[SHARD]), |frame| read_resume(frame).is_ok()),
-        (answer(SHARD, 1, &Answer::Quiesce(vec![SHARD])), |frame| read_answer(frame).is_ok()),
+        (answer(SHARD, 1, &Answer::Snapshot(vote_of(4))), |frame| read_answer(frame).is_ok()),
     ]
 }
 
@@ -144,7 +127,6 @@ fn requests_come_back_as_they_were() {
         Answer::Vote(VoteResponse::new(vote_of(3), Some(id(1, 2)), true)),
         Answer::Snapshot(vote_of(4)),
         Answer::Transferred(true),
-        Answer::Quiesce(vec![SHARD, ShardId(0)]),
         Answer::Refused(Refusal::UnknownShard),
     ] {
         assert_eq!(read_answer(&answer(SHARD, 7, &sent)).unwrap(), sent);
@@ -238,30 +220,16 @@ fn the_first_generation_is_encoded_as_released_builds_encode_a_node() {
     assert_eq!(read_transfer(&transfer(SHARD, &request)), Ok(request));
 }
 
-/// Older builds reject a liveness frame with bytes that they do not know.
+/// Release 0.4.0 expects the unused byte after the claims, and may set a second flag in a claim.
 #[test]
-fn a_liveness_frame_grows_only_with_the_feature_level() {
-    for (suspends_timers, extension, bytes) in
-        [(false, None, 49), (true, None, 50), (true, Some(extension()), 159)]
-    {
-        let sent =
-            Liveness { incarnation: 5, seen: (6, 7), suspends_timers, extension, ..Liveness::default() };
-        let frame = liveness::encode(&sent);
-        assert_eq!((frame.header.len(), liveness::decode(&frame).unwrap()), (bytes, sent));
+fn a_liveness_frame_keeps_its_released_layout() {
+    const FLAGS: usize = 57;
+    let frame = liveness::encode(&liveness_sample());
+    assert_eq!((frame.header.len(), &frame.header[FLAGS..FLAGS + 2]), (190, &[1, u8::MAX][..]));
+    for flags in [1, 3] {
+        let mut header = BytesMut::from(&frame.header[..frame.header.len() - 4]);
+        header[FLAGS] = flags;
+        let frame = Frame { header: with_crc(header), ..frame.clone() };
+        assert_eq!(liveness::decode(&frame), Ok(liveness_sample()));
     }
-}
-
-/// Nodes below feature level 17 reject a longer frame, so the state of the disk only follows the rest.
-#[test]
-fn the_state_of_the_disk_extends_a_liveness_frame() {
-    let old = Liveness { suspends_timers: true, extension: Some(extension()), ..Liveness::default() };
-    let mut new = old.clone();
-    new.extension.as_mut().unwrap().report.disk = Some(DiskReport {
-        commit_bytes: Some(1 << 20),
-        condition: Condition::Stalled,
-        is_full: true,
-        base_latency: Duration::from_millis(7),
-    });
-    assert_eq!(liveness::decode(&liveness::encode(&new)).unwrap(), new);
-    assert_eq!(liveness::encode(&new).header.len(), liveness::encode(&old).header.len() + 18);
 }

@@ -104,8 +104,9 @@ pub struct Cluster {
     starts: u64,
 }
 
-pub fn store_at(node: NodeId, level: FeatureLevel) -> MemoryStore {
-    MemoryStore::new(identity(node)).with_level(NodeLevel::in_memory(LevelRange::up_to(level), level))
+pub fn empty_store(node: NodeId) -> MemoryStore {
+    let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::LATEST);
+    MemoryStore::new(identity(node)).with_level(level)
 }
 
 pub fn identity(node: NodeId) -> Identity {
@@ -133,13 +134,8 @@ pub fn config() -> Config {
 impl Cluster {
     /// `count` nodes with stores in memory, running.
     pub async fn start(count: u32, config: Config) -> Self {
-        let stores = (1..=count).map(|id| (NodeId(id), store_at(NodeId(id), FeatureLevel::LATEST))).collect();
+        let stores = (1..=count).map(|id| (NodeId(id), empty_store(NodeId(id)))).collect();
         Self::start_with(config, stores).await
-    }
-
-    /// Three nodes at this feature level.
-    pub async fn start_at(level: FeatureLevel, config: Config) -> Self {
-        Self::start_with(config, (1..=3).map(|id| (NodeId(id), store_at(NodeId(id), level))).collect()).await
     }
 
     pub async fn start_with(config: Config, stores: BTreeMap<NodeId, MemoryStore>) -> Self {

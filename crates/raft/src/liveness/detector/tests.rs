@@ -29,12 +29,7 @@ impl Fixture {
     fn run(&mut self, intervals: u32, probes: &[(u32, bool)], is_throttled: bool) -> Option<Fault> {
         for _ in 0..intervals {
             self.tick(300, is_throttled);
-            self.detector.hear(
-                PEER,
-                Some(Report { data_connections: 2, ..Report::default() }),
-                true,
-                self.now,
-            );
+            self.detector.hear(PEER, Report { data_connections: 2, ..Report::default() }, true, self.now);
             for (shard, is_large) in probes {
                 let frame = probe(ShardId(*shard), *is_large);
                 self.detector.record_data(PEER, frame.shard, frame.weight());
@@ -80,7 +75,7 @@ fn only_large_frames_prove_a_new_connection() {
         fixture.run(2, &[(0, false), (1, false)], false);
     }
     assert_eq!(fixture.detector.fault(PEER), Some(Fault::DataStalled));
-    assert!(fixture.detector.report(PEER, 1, None).wants_large_probes);
+    assert!(fixture.detector.report(PEER, 1, DiskReport::default()).wants_large_probes);
     assert_eq!(fixture.run(2, &[(0, true), (1, true)], false), None);
 }
 
@@ -88,11 +83,11 @@ fn only_large_frames_prove_a_new_connection() {
 fn a_node_that_sends_huge_frames_gets_more_time() {
     let mut fixture = Fixture::new();
     assert!(fixture.detector.note_huge_frame());
-    let report = fixture.detector.report(PEER, 2, None);
-    fixture.detector.hear(PEER, Some(report), true, fixture.now);
+    let report = fixture.detector.report(PEER, 2, DiskReport::default());
+    fixture.detector.hear(PEER, report, true, fixture.now);
     assert_eq!((0..20).position(|_| fixture.tick(300, false).is_some()), Some(11));
     fixture.run(48, &[], false);
-    assert!(!fixture.detector.report(PEER, 2, None).sends_huge_frames);
+    assert!(!fixture.detector.report(PEER, 2, DiskReport::default()).sends_huge_frames);
 }
 
 #[test]
@@ -101,7 +96,7 @@ fn a_huge_frame_stalls_a_connection_only_if_its_parts_stop_arriving() {
         let mut fixture = Fixture::new();
         let report = Report { data_connections: 1, sends_huge_frames: true, ..Report::default() };
         let stalled = (0..100).position(|_| {
-            fixture.detector.hear(PEER, Some(report.clone()), true, fixture.now);
+            fixture.detector.hear(PEER, report.clone(), true, fixture.now);
             if is_arriving {
                 fixture.detector.record_data(PEER, ShardId(0), 1 << 16);
             }

@@ -26,8 +26,6 @@ pub(super) struct Vitals {
 pub(super) struct Conditions {
     pub requests: Condition,
     pub disk: Condition,
-    /// Below feature level 17, slow request threads may stand for a slow disk.
-    is_disk_unknown: bool,
 }
 
 impl Vitals {
@@ -62,15 +60,13 @@ impl Vitals {
         Conditions {
             requests: condition(self.request_lag.unwrap_or_default(), self.recent_request_lag),
             disk: condition(self.recent_disk_lag, self.recent_disk_lag),
-            is_disk_unknown: false,
         }
     }
 }
 
 impl Conditions {
     pub fn of(report: &Report) -> Self {
-        let disk = report.disk.map(|disk| disk.condition);
-        Self { requests: report.requests, disk: disk.unwrap_or_default(), is_disk_unknown: disk.is_none() }
+        Self { requests: report.requests, disk: report.disk.condition }
     }
 
     /// The node has the first of these faults that another node relieves.
@@ -81,8 +77,7 @@ impl Conditions {
 
     /// Whether this node would be a better leader than one with `fault`.
     pub fn relieves(self, fault: Fault) -> bool {
-        let is_disk = fault == Fault::DiskStalled && !self.is_disk_unknown;
-        self.stalls().next().is_none()
-            && (if is_disk { self.disk } else { self.requests }) == Condition::Running
+        let condition = if fault == Fault::DiskStalled { self.disk } else { self.requests };
+        self.stalls().next().is_none() && condition == Condition::Running
     }
 }
