@@ -59,14 +59,6 @@ impl Activity {
         self.state.lock().bodies.values().map(|body| body.used_capacity() as u64).sum()
     }
 
-    /// Sends the WINDOW_UPDATE frames that are due after the stream window has shrunk. h2 checks for them only when
-    /// data is read, so a stream whose window has become negative would wait forever.
-    pub fn resume_bodies(&self) {
-        for body in self.state.lock().bodies.values_mut() {
-            body.release_capacity(0).ok();
-        }
-    }
-
     pub fn add_body(&self, id: StreamId, body: FlowControl) {
         let now = self.now();
         let mut state = self.state.lock();

@@ -153,7 +153,6 @@ impl<'a> Window<'a> {
         }
         self.lowered_at = None;
         self.horizon = (2 * self.activity.now().since(lowered_at)).clamp(HORIZON_MIN, HORIZON_MAX);
-        self.activity.resume_bodies();
         self.release(connection);
         true
     }
