@@ -6,10 +6,10 @@
 mod mask;
 mod url;
 
+pub use self::url::Url;
 pub use flotilla_tls::ClientFiles;
 pub use hyper::StatusCode;
 pub use mask::{MASK, mask_url};
-pub use url::Url;
 
 use bytes::Bytes;
 use flotilla_tls::probe::describe;

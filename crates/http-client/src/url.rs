@@ -1,88 +1,65 @@
-//! Where a document is.
+//! The URLs that can be requested: HTTP or HTTPS, without credentials.
 
-use hyper::Uri;
+use std::cell::Cell;
 use std::fmt;
+use url::SyntaxViolation::{Backslash, C0SpaceIgnored, ExpectedDoubleSlash, TabOrNewlineIgnored};
+use url::{ParseError, Position};
 
+const WRONG_SCHEME: &str = "does not begin with http:// or https://";
 const WRONG_PORT: &str = "has no valid port (1 to 65535)";
 
 /// `http://host:port/path` or `https://host:port/path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Url {
-    is_tls: bool,
+    url: url::Url,
     address: String,
-    /// Host and port as they were written, for the header `host`. A server of many hosts may know itself without a port.
-    host: String,
-    /// Path and query; empty for `/`.
-    target: String,
 }
 
 impl Url {
-    /// An error says what is wrong with `text`, which it does not repeat.
+    /// An error describes what is wrong with `text`, without repeating it.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
-        let uri = text.parse::<Uri>().map_err(|_| "is not a valid URL")?;
-        let is_tls = match uri.scheme_str() {
-            Some("http") => false,
-            Some("https") => true,
-            _ => return Err("does not begin with http:// or https://"),
-        };
-        let authority =
-            uri.authority().filter(|authority| !authority.host().is_empty()).ok_or("has no host")?;
-        if authority.as_str().contains('@') {
-            return Err("contains a user name, which is not supported");
-        }
-        let port = match &authority.as_str()[authority.host().len()..] {
-            "" if is_tls => 443,
-            "" => 80,
-            port => {
-                port.trim_start_matches(':').parse().ok().filter(|port: &u16| *port > 0).ok_or(WRONG_PORT)?
-            }
-        };
-        let target = uri.path_and_query().map(ToString::to_string).unwrap_or_default();
-        let target = if target == "/" { "" } else { &target };
-        let (address, host) = (format!("{}:{port}", authority.host()), authority.to_string());
-        Ok(Self { is_tls, address, host, target: target.to_owned() })
+        Self::resolve(None, text)
     }
 
-    /// Resolves an absolute or relative reference against this URL, as in RFC 3986, section 5.2.
+    /// Resolves an absolute or relative reference against this URL.
     pub fn join(&self, reference: &str) -> Result<Self, &'static str> {
-        let scheme = if self.is_tls { "https" } else { "http" };
-        let reference = reference.split('#').next().unwrap_or_default();
-        let (path, query) = reference.split_at(reference.find('?').unwrap_or(reference.len()));
-        if path.starts_with("//") {
-            return Self::parse(&format!("{scheme}:{reference}"));
-        }
-        if path.split('/').next().is_some_and(|first| first.contains(':')) {
-            return Self::parse(reference);
-        }
-        let base = self.target.split('?').next().unwrap_or_default();
-        let merged = match path {
-            "" if query.is_empty() => return Ok(self.clone()),
-            "" => base.to_owned(),
-            _ if path.starts_with('/') => path.to_owned(),
-            _ => format!("{}/{path}", base.rsplit_once('/').map_or("", |(directory, _)| directory)),
-        };
-        let mut segments = Vec::new();
-        for segment in merged.split('/').skip(1) {
-            match segment {
-                "." => {}
-                ".." => _ = segments.pop(),
-                _ => segments.push(segment),
+        Self::resolve(Some(&self.url), reference)
+    }
+
+    fn resolve(base: Option<&url::Url>, text: &str) -> Result<Self, &'static str> {
+        // The parser corrects these mistakes, but settings are also used as they were written.
+        let is_corrected = Cell::new(false);
+        let on_violation = |violation| {
+            if matches!(violation, Backslash | C0SpaceIgnored | ExpectedDoubleSlash | TabOrNewlineIgnored) {
+                is_corrected.set(true);
             }
+        };
+        let options = url::Url::options().base_url(base).syntax_violation_callback(Some(&on_violation));
+        let mut url = match options.parse(text) {
+            Ok(url) if !is_corrected.get() => url,
+            Err(ParseError::RelativeUrlWithoutBase) => return Err(WRONG_SCHEME),
+            Err(ParseError::InvalidPort) => return Err(WRONG_PORT),
+            _ => return Err("is not a valid URL"),
+        };
+        if !matches!(url.scheme(), "http" | "https") {
+            return Err(WRONG_SCHEME);
         }
-        if matches!(merged.rsplit('/').next(), Some("." | "..")) {
-            segments.push("");
+        if url.authority().contains('@') {
+            return Err("contains a user name, which is not supported");
         }
-        Self::parse(&format!("{scheme}://{}/{}{query}", self.host, segments.join("/")))
+        url.set_fragment(None);
+        let port = url.port_or_known_default().filter(|port| *port > 0).ok_or(WRONG_PORT)?;
+        Ok(Self { address: format!("{}:{port}", &url[Position::BeforeHost..Position::AfterHost]), url })
     }
 
     /// Whether both URLs have the same scheme, host and port.
     pub fn is_same_origin(&self, other: &Self) -> bool {
-        self.is_tls == other.is_tls && self.address.eq_ignore_ascii_case(&other.address)
+        self.url.origin() == other.url.origin()
     }
 
     /// Whether it begins with `https://`.
     pub fn is_tls(&self) -> bool {
-        self.is_tls
+        self.url.scheme() == "https"
     }
 
     /// `host:port`.
@@ -90,33 +67,37 @@ impl Url {
         &self.address
     }
 
-    /// Whether it has a query, so that nothing can be below it.
+    /// Whether it has a query, so that no path can be appended.
     pub fn has_query(&self) -> bool {
-        self.target.contains('?')
+        self.url.query().is_some()
     }
 
-    /// The URL without a slash at its end, for paths below it.
+    /// The URL without a trailing slash, for appending paths.
     #[must_use]
     pub fn as_base(mut self) -> Self {
-        self.target.truncate(self.target.trim_end_matches('/').len());
+        let path = self.url.path().trim_end_matches('/').to_owned();
+        self.url.set_path(&path);
         self
     }
 
+    /// The value of the header `host`, which omits a default port.
     pub(crate) fn host(&self) -> &str {
-        &self.host
+        self.url.authority()
     }
 
     /// The path and query of a request for what is `below` the URL.
     pub(crate) fn target(&self, below: &str) -> String {
-        let target = format!("{}{below}", self.target);
-        if target.is_empty() { "/".to_owned() } else { target }
+        match &self.url[Position::BeforePath..] {
+            "/" if !below.is_empty() => below.to_owned(),
+            target => format!("{target}{below}"),
+        }
     }
 }
 
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.is_tls { "https" } else { "http" };
-        write!(f, "{scheme}://{}{}", self.address, self.target)
+        let target = &self.url[Position::BeforePath..];
+        write!(f, "{}://{}{}", self.url.scheme(), self.address, if target == "/" { "" } else { target })
     }
 }
 
@@ -133,9 +114,10 @@ mod tests {
             (".", "https://a:443/b/", true),
             ("/keys?from=http://d", "https://a:443/keys?from=http://d", true),
             ("?p=1", "https://a:443/b/c?p=1", true),
-            ("https://A:443/keys", "https://A:443/keys", true),
+            ("https://A:443/keys", "https://a:443/keys", true),
             ("//d/keys", "https://d:443/keys", false),
             ("https://a:8443", "https://a:8443", false),
+            ("https://a.d/keys", "https://a.d:443/keys", false),
             ("http://a:443", "http://a:443", false),
         ] {
             let url = base.join(reference).unwrap();
@@ -157,15 +139,21 @@ mod tests {
         let base = Url::parse("http://a/base/").unwrap().as_base();
         assert_eq!((base.to_string().as_str(), base.host()), ("http://a:80/base", "a"));
         assert_eq!(base.target("/api?x=1"), "/base/api?x=1");
-        assert_eq!(Url::parse("http://a").unwrap().target(""), "/");
+        let root = Url::parse("http://a:81").unwrap().as_base();
+        assert_eq!((root.host(), &*root.target(""), &*root.target("/api")), ("a:81", "/", "/api"));
         for (text, why) in [
-            ("login.example:443", "does not begin with http:// or https://"),
-            ("file:///etc/keys", "is not a valid URL"),
-            ("ftp://login.example", "does not begin with http:// or https://"),
+            ("login.example:443", WRONG_SCHEME),
+            ("/keys", WRONG_SCHEME),
+            ("file:///etc/keys", WRONG_SCHEME),
+            ("ftp://login.example", WRONG_SCHEME),
             ("https://me:secret@login.example", "contains a user name, which is not supported"),
             ("https://login.example:0", WRONG_PORT),
             ("https://login.example:84430", WRONG_PORT),
             ("http://a b", "is not a valid URL"),
+            ("http://a ", "is not a valid URL"),
+            ("http:a", "is not a valid URL"),
+            ("http:///keys", "is not a valid URL"),
+            ("http://a\\@b", "is not a valid URL"),
         ] {
             assert_eq!(Url::parse(text), Err(why), "{text}");
         }
