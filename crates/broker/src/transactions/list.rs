@@ -9,6 +9,7 @@ use crate::core::{PAGE_MAX, merge_pages, page_size};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_types::{ShardId, TimestampMs, TopicName, TransactionalId};
 use futures::future::try_join_all;
+use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 use std::time::Duration;
@@ -36,8 +37,8 @@ impl FromStr for Filter {
                 filter.topic = TopicName::new(name).ok();
                 filter.topic.is_some()
             } else if let Some(name) = word.strip_prefix("group=") {
-                filter.group = Some(name.replace("%20", " ").replace("%2C", ",").replace("%25", "%"));
-                true
+                filter.group = percent_decode_str(name).decode_utf8().ok().map(String::from);
+                filter.group.is_some()
             } else if let Some(age) = word.strip_prefix("age>") {
                 filter.older = flotilla_types::duration::parse(age).ok();
                 filter.older.is_some()
@@ -111,7 +112,6 @@ impl TransactionCoordinator {
                 Error::invalid("page_token", token, "expected the next_page_token of a previous response")
             })?),
         };
-        self.require_id_levels(after.as_ref().map(TransactionalId::level))?;
         let size = page_size(list.page_size);
         let coordinators: Vec<ShardId> = self.routes().coordinators.iter().map(|c| c.shard).collect();
         if coordinators.is_empty() {
@@ -184,7 +184,9 @@ mod tests {
         let older = Some(Duration::from_secs(300));
         assert_eq!(filter, Filter { state: Some(State::Ongoing), topic, older, group: None });
         assert_eq!("".parse::<Filter>().unwrap(), Filter::default());
-        for bad in ["state=OPEN", "age>x", "age=5m", "topic=a/b", "ongoing"] {
+        let group = "group=a%20b%2Cc%252C+é".parse::<Filter>().unwrap().group;
+        assert_eq!(group.as_deref(), Some("a b,c%2C+é"));
+        for bad in ["state=OPEN", "group=%FF", "age>x", "age=5m", "topic=a/b", "ongoing"] {
             assert!(bad.parse::<Filter>().is_err(), "{bad}");
         }
     }

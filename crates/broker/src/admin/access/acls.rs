@@ -8,12 +8,13 @@ use crate::core::AccessPage;
 use crate::forward::{Component, RequestError};
 use crate::schemas::Readers;
 use flotilla_machine::controller::{EVERYBODY, RULES_MAX};
-use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect, KafkaOperations, Verdict};
+use flotilla_types::access::{Acl, AclChanges, Effect, Verdict};
 use flotilla_types::principal::{ANONYMOUS, KAFKA_ANONYMOUS};
 use flotilla_types::{
-    FeatureLevel, LogIndex, NodeId, Operation, Operations, Permission, Principal, Resource, ResourceClass,
-    ResourcePattern, SubjectName,
+    LogIndex, NodeId, Operation, Operations, Permission, Principal, Resource, ResourceClass, ResourcePattern,
+    SubjectName,
 };
+use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -52,7 +53,7 @@ impl Rule {
         let (resource, principal) = id.split_once('/')?;
         Some(Self {
             principal: principal.to_owned(),
-            resource: resource.replace("%2F", "/").replace("%25", "%").parse().ok()?,
+            resource: percent_decode_str(resource).decode_utf8().ok()?.parse().ok()?,
             operations: Operation::ALL.into_iter().collect(),
         })
     }
@@ -73,7 +74,6 @@ impl fmt::Display for Rule {
 
 impl Admin {
     pub async fn grant(&self, rule: Rule) -> Result<Rule, Error> {
-        self.require_acl_level(rule.resource.level())?;
         if rule.principal == KAFKA_ANONYMOUS {
             self.check_anonymous_acls().await?;
         }
@@ -103,20 +103,7 @@ impl Admin {
     /// Returns the controller's version, without waiting until the other nodes have it.
     pub async fn commit_acls(&self, context: &Context, changes: AclChanges) -> Result<LogIndex, Error> {
         self.check_acls(context, &changes).await?;
-        if self.has_level(FeatureLevel::V0_2) && !self.has_level(FeatureLevel::V0_3) {
-            // The level may have risen, and a removal depends on the stored operations.
-            self.freshen().await?;
-        }
-        let requests = if self.has_level(FeatureLevel::V0_3) || self.routes().level >= FeatureLevel::V0_3 {
-            vec![Change::Acls(changes)]
-        } else {
-            self.older_requests(&changes)?
-        };
-        let mut version = LogIndex::default();
-        for request in requests {
-            version = self.counted(self.call(request).await)?.version;
-        }
-        Ok(version)
+        Ok(self.counted(self.call(Change::Acls(changes)).await)?.version)
     }
 
     pub async fn list_rules(&self, list: ListAccess) -> Result<AccessPage<Rule>, Error> {
@@ -163,43 +150,6 @@ impl Admin {
         acls.retain(|acl| list.wants(&acl.principal));
         acls.sort_by_cached_key(Acl::id);
         Ok(acls)
-    }
-
-    /// The requests that change one ACL below feature level 16.
-    fn older_requests(&self, changes: &AclChanges) -> Result<Vec<Change>, Error> {
-        let mut requests = Vec::new();
-        for (position, (acl, is_added)) in changes.each().enumerate() {
-            if position > 0 || acl.effect == Effect::Deny || (is_added && acl.level() == FeatureLevel::V0_3) {
-                self.require_acl_level(FeatureLevel::V0_3)?;
-                return Ok(vec![Change::Acls(changes.clone())]);
-            }
-            self.require_acl_level(if is_added { acl.level() } else { acl.resource.level() })?;
-            let Acl { principal, resource, operations, .. } = acl.clone();
-            let stored = self.routes().access.acls().operations(&principal, &resource, Effect::Allow);
-            let (added, removed) = if is_added {
-                (operations, AclOperations::default())
-            } else {
-                (AclOperations::default(), operations.within(stored))
-            };
-            let (granted, revoked) = (added.legacy(), removed.legacy());
-            if [granted, revoked] != [KafkaOperations::NONE; 2] {
-                requests.push(Change::KafkaRule {
-                    principal: principal.clone(),
-                    resource: resource.clone(),
-                    granted,
-                    revoked,
-                });
-            }
-            let rule = Rule { principal, resource, operations: operations.native() };
-            if !rule.operations.is_empty() {
-                requests.push(if is_added { Change::Grant(rule) } else { Change::Revoke(rule) });
-            }
-        }
-        Ok(requests)
-    }
-
-    fn require_acl_level(&self, level: FeatureLevel) -> Result<(), Error> {
-        if level > FeatureLevel::BASE { self.require_level(level).map_err(Error::remote) } else { Ok(()) }
     }
 }
 
