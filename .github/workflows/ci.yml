@@ -1,5 +1,5 @@
-# Runs the check for every push and pull request, and the long tests and the builds of the client packages every week.
-# Publishes a release for a tag v*. See docs/CONTRIBUTING.md.
+# Runs the check for every push and pull request, and the advisory check, the long tests and the builds of the client
+# packages every week. Publishes a release for a tag v*. See docs/CONTRIBUTING.md.
 name: CI
 
 on:
@@ -64,6 +64,19 @@ jobs:
       - run: .ci/run --no-skips ${{ startsWith(github.ref, 'refs/tags/v') && '--all' || '' }}
       - name: Keep only the dependencies in the cache
         run: cargo clean --workspace --target-dir ~/.cache/flotilla/target
+
+  # Not for every push, because a new advisory would fail unrelated changes.
+  advisories:
+    if: startsWith(github.ref, 'refs/tags/v') || github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - *setup-micromamba
+      - run: scripts/advisories
 
   long-tests:
     if: github.event_name == 'schedule'
@@ -193,7 +206,7 @@ jobs:
 
   # The only job that can write to the repository. It runs no code from the repository or its dependencies.
   publish:
-    needs: [check, package]
+    needs: [advisories, check, package]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
