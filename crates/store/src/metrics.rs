@@ -24,6 +24,10 @@ flotilla_types::metrics! {
         Histogram::new(exponential_buckets(1.0, 2.0, 12));
     queue_writes: Gauge = register("queue_writes", "Writes waiting for the writer");
     queue_bytes: Gauge = register_with_unit("queue", "Bytes waiting for the writer", Unit::Bytes);
+    delayed_write_rate: Gauge =
+        register("delayed_write_rate", "Bytes per second to which RocksDB limits all writes while flushes or compactions are behind; 0 without a limit");
+    writes_stopped: Gauge =
+        register("writes_stopped", "1 if RocksDB has stopped all writes until flushes or compactions catch up");
     corrupt_rows: Counter = register("corrupt_rows", "Corrupt rows read");
     read_errors: Counter = register("read_errors", "Reads that failed with an I/O error");
     markers: Counter = register("markers", "Durable-tail markers written");

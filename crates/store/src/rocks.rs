@@ -27,7 +27,7 @@ use crate::metrics::Metrics;
 use crate::opening::{self, Expected, Opened};
 use crate::preallocation::Preallocation;
 use crate::presence::Presence;
-use crate::queue::Queue;
+use crate::queue::{APPLY_WAIT_MAX, Queue};
 use crate::reader::Reader;
 use crate::reclaim::{Reclaimer, Work};
 use crate::segments::Segments;
@@ -38,7 +38,7 @@ use crate::write::{Done, LogRow, Write};
 use bytes::Bytes;
 use flotilla_types::{Clock, IndexRow, LogIndex, Offset, ShardId, TimestampMs};
 use parking_lot::Mutex;
-use rocksdb::DB;
+use rocksdb::{DB, properties};
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -46,6 +46,9 @@ use std::sync::atomic::AtomicU64;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::Semaphore;
+
+/// The watchdog times a scan in steps of this many rows, because a scrub reads millions of rows at once.
+const SCAN_STEP_ROWS: u64 = 256;
 
 #[derive(Debug)]
 pub struct RocksStore {
@@ -134,8 +137,8 @@ impl RocksStore {
             MarkerWriter::open(&path, identity.store, number, Arc::clone(&clock), Arc::clone(&faults));
         let marker = Arc::new(marker.map_err(io_error("open", &path))?);
         let queue_max_bytes = config.queue_max_bytes.get();
-        let wait = config.apply_wait_max;
-        let queue = Arc::new(Queue::new(queue_max_bytes, wait, Arc::clone(&clock), metrics.clone()));
+        let queue =
+            Arc::new(Queue::new(queue_max_bytes, APPLY_WAIT_MAX, Arc::clone(&clock), metrics.clone()));
         let breaker = Breaker { queue: Arc::clone(&queue), on_fatal };
         let reader = Reader::new(Arc::clone(&db), metrics.clone());
         segments.prepare()?;
@@ -261,6 +264,18 @@ impl RocksStore {
         if error.is_io() {
             self.metrics.read_errors.inc();
             self.disk.record_read_error(error);
+        }
+    }
+
+    /// The store's own threads cannot report a write stall, because they wait for it to end.
+    fn measure_write_stall(&self) {
+        for (gauge, property) in [
+            (&self.metrics.delayed_write_rate, properties::ACTUAL_DELAYED_WRITE_RATE),
+            (&self.metrics.writes_stopped, properties::IS_WRITE_STOPPED),
+        ] {
+            if let Ok(Some(value)) = self.reader.db().property_int_value(property) {
+                gauge.set(value as i64);
+            }
         }
     }
 
@@ -400,8 +415,17 @@ impl Store for RocksStore {
         keys: Range<&[u8]>,
         visit: crate::VisitRow<'_>,
     ) -> Result<(), ReadError> {
-        // Not under the watchdog: a scrub reads all rows of a group at once.
-        self.reader.scan_job_rows(shard, keys, visit).inspect_err(|error| self.record(error))
+        let scanned = self.watchdog.watch_steps("a read of parked jobs", |next_step| {
+            let mut rows = 0_u64;
+            self.reader.scan_job_rows(shard, keys, &mut |key, value| {
+                rows += 1;
+                if rows.is_multiple_of(SCAN_STEP_ROWS) {
+                    next_step();
+                }
+                visit(key, value)
+            })
+        });
+        scanned.inspect_err(|error| self.record(error))
     }
 
     fn chunks(&self) -> Chunks {
@@ -416,6 +440,7 @@ impl Store for RocksStore {
     fn disk(&self) -> Result<DiskUsage, String> {
         let present = self.watchdog.watch("checking the data directory", || self.presence.check_all());
         present.inspect_err(|why| self.breaker.trip(why))?;
+        self.measure_write_stall();
         self.watchdog.watch("measuring the disk", || self.disk.usage())
     }
 

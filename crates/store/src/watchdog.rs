@@ -67,16 +67,22 @@ impl Watchdog {
 
     /// Runs a disk operation that must end in time.
     pub fn watch<T>(&self, name: &'static str, operation: impl FnOnce() -> T) -> T {
+        self.watch_steps(name, |_| operation())
+    }
+
+    /// Runs an operation of any length, of which each step must end in time. It calls its argument between the steps.
+    pub fn watch_steps<T>(&self, name: &'static str, operation: impl FnOnce(&dyn Fn()) -> T) -> T {
+        let start =
+            || Some(Operation { name, number: self.started.fetch_add(1, Ordering::Relaxed), checks: 0 });
         let mut operations = self.operations.lock();
         let slot = operations.iter().position(Option::is_none).unwrap_or_else(|| {
             operations.push(None);
             operations.len() - 1
         });
-        operations[slot] =
-            Some(Operation { name, number: self.started.fetch_add(1, Ordering::Relaxed), checks: 0 });
+        operations[slot] = start();
         drop(operations);
         let _release = Defer(|| self.operations.lock()[slot] = None);
-        operation()
+        operation(&|| self.operations.lock()[slot] = start())
     }
 
     /// The number of the operation that has been running for the longest time.
@@ -133,5 +139,17 @@ mod tests {
         });
         assert_eq!(watchdog.find_hanging(), None, "it has ended after all");
         assert_eq!(watchdog.oldest(), None);
+    }
+
+    #[test]
+    fn each_step_has_the_whole_timeout() {
+        let watchdog = Watchdog::new(Duration::from_secs(60));
+        watchdog.watch_steps("a scan", |next_step| {
+            for _ in 0..3 {
+                next_step();
+                (0..CHECKS).for_each(|_| assert_eq!(watchdog.find_hanging(), None));
+            }
+            assert_eq!(watchdog.find_hanging(), Some("a scan"));
+        });
     }
 }
