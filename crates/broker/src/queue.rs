@@ -62,7 +62,9 @@ pub use types::stack::with_stack;
 
 pub(crate) use log::LogReader;
 pub(crate) use manager::{Local, QueueManager};
+pub(crate) use partition::release::released;
 pub(crate) use partition::results::step_of;
+pub(crate) use partition::{configure, read_queue};
 pub(crate) use types::names::{LETTERS_GROUP, check_group, topic_of as dead_letter_topic};
 pub(crate) use types::request::ReleaseUnsent;
 
@@ -88,12 +90,8 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<admin::stats::GetStats>(),
     Handler::of::<effects::survey::Survey>(),
     Handler::of::<manager::recent_pulls::RememberPulls>(),
-    Handler::of::<manager::legacy::lookup::ListQueues>(),
-    Handler::of::<manager::legacy::changes::Configure>(),
+    Handler::of::<admin::list::partitions::ListQueues>(),
     Handler::of::<manager::policy::GetPolicy>(),
-    Handler::of::<manager::legacy::changes::DeleteQueue>(),
-    Handler::of::<manager::legacy::changes::Pause>(),
-    Handler::of::<manager::legacy::changes::UpdateSettings>(),
     Handler::of::<delivery::throttle::AcquirePermits>(),
     Handler::of::<admin::seek::SeekPartition>(),
     Handler::of::<admin::jobs::ChangeJobs>(),

@@ -11,8 +11,8 @@ use crate::core::followers::Followers;
 use crate::core::{DropCause, PartitionLimits, of_queues, passes_jobs};
 use crate::expiry::{Kept, Limits, Standing, deletion_time, standing, start_by_size, start_by_time};
 use crate::fetch::{self, Reader};
+use crate::queue::QueueManager;
 use crate::queue::admin::jobs::ExpiryCursor;
-use crate::queue::{self, QueueManager};
 use crate::routes::TopicRoute;
 use crate::telemetry::metrics::GroupPartitionLabels;
 use confirmation::Confirmation;
@@ -20,7 +20,7 @@ use flotilla_machine::Command;
 use flotilla_machine::queue::Queue;
 use flotilla_raft::Shard;
 use flotilla_types::topic::ResolvedSettings;
-use flotilla_types::{FeatureLevel, Monotonic, Offset, ShardId, TimestampMs};
+use flotilla_types::{Monotonic, Offset, ShardId, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,10 +29,8 @@ use std::time::Duration;
 const CHECKPOINTS_PER_RETENTION: i64 = 10;
 /// The same where records are kept for ever.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(24 * 3600);
-/// Interval between two checks that a partition has all queue groups of its topic.
-const GROUPS_CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Longest time that retention by time waits for a partition's first such check.
-const GROUPS_CHECK_TIMEOUT: Duration = Duration::from_secs(3600);
+/// Longest time that retention by time waits for the records of all queue groups.
+const RECORDS_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Interval between two searches for the records that dead letters refer to.
 const REFERENCES_INTERVAL: Duration = Duration::from_secs(60);
 /// Pairs of group and partition in the metric of records past their retention.
@@ -52,23 +50,11 @@ struct Observed {
 struct Memory {
     kept: Kept,
     observed: Option<Observed>,
-    groups: GroupsCheck,
+    /// Since when records have been due while some queue groups had no record.
+    awaits_records: Option<Monotonic>,
     expiry: ExpiryCursor,
     /// The first record that a dead letter without a copy needs, and when that was determined.
     referenced: Option<(Offset, Monotonic)>,
-}
-
-/// Whether a partition has all queue groups of its topic.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum GroupsCheck {
-    #[default]
-    Pending,
-    /// No check has succeeded since then.
-    Failing(Monotonic),
-    /// Some were missing in the last round. They are added only if they still are, because a deletion may be in flight.
-    Missing,
-    /// None was missing then.
-    Complete(Monotonic),
 }
 
 /// The records of a partition that its topic's settings allow to delete.
@@ -190,21 +176,18 @@ async fn delete(
     let Due { if_settled, expired, forced, cause, now } = due;
     let limit = queues.retention_limit(topic, shard.id()).unwrap_or(Offset(u64::MAX));
     let (mut if_settled, forced) = (if_settled.min(limit), forced.min(limit));
-    memory.groups = check_groups(queues, shard, topic, memory.groups).await;
-    match memory.groups {
-        GroupsCheck::Missing => return,
-        GroupsCheck::Failing(since) if queues.clock.monotonic().since(since) < GROUPS_CHECK_TIMEOUT => {
-            if_settled = Offset(0);
-        }
-        _ => {}
+    // A group without a record may be missing in this partition. One lost partition must not stop retention for ever.
+    let clock = queues.clock.monotonic();
+    if !queues.has_queue_records()
+        && clock.since(*memory.awaits_records.get_or_insert(clock)) < RECORDS_TIMEOUT
+    {
+        if_settled = Offset(0);
     }
     // The next two steps settle records, which is irreversible too.
     if !confirmation.confirm(topic, shard.id()).await {
         return;
     }
-    if queues.has_level(FeatureLevel::V0_3)
-        && let Err(error) = queues.sync_partition(topic.id, shard).await
-    {
+    if let Err(error) = queues.sync_partition(topic.id, shard).await {
         tracing::warn!(shard = %shard.id(), %error, "retention by time waits for the partition's queue groups");
         if_settled = Offset(0);
     }
@@ -217,7 +200,6 @@ async fn delete(
     {
         tracing::warn!(shard = %shard.id(), %error, "the expiry of SQS messages is postponed to the next round");
     }
-    let clock = queues.clock.monotonic();
     memory.referenced = match memory.referenced.filter(|(_, at)| clock.since(*at) < REFERENCES_INTERVAL) {
         None => {
             queues.first_referenced(topic, shard).await.filter(|first| *first < if_settled).zip(Some(clock))
@@ -247,45 +229,10 @@ fn maintain(reader: &Reader, shard: &Shard, config: &ResolvedSettings) {
         state.partition().is_some_and(|partition| partition.message_ids().has_expired(now))
     };
     // No further trim would follow in an empty partition.
-    if standing.log_start == standing.next_offset
-        && reader.has_level(FeatureLevel::V0_2)
-        && shard.read(has_expired_ids)
-    {
+    if standing.log_start == standing.next_offset && shard.read(has_expired_ids) {
         // The present log start would delete the jobs that retention has passed.
         propose_quietly(reader, shard, Command::TrimKeepingIds { log_start: Offset(0), now });
     }
-}
-
-/// Gives a partition the queue groups of its topic before it loses records.
-async fn check_groups(
-    queues: &QueueManager,
-    shard: &Shard,
-    topic: &TopicRoute,
-    last: GroupsCheck,
-) -> GroupsCheck {
-    let now = queues.clock.monotonic();
-    if queues.has_queue_records() {
-        return GroupsCheck::Complete(now);
-    }
-    if matches!(last, GroupsCheck::Complete(at) if now.since(at) < GROUPS_CHECK_INTERVAL) {
-        return last;
-    }
-    let checked = async {
-        let missing = queues.missing_groups(topic, shard).await?;
-        if !missing.is_empty() && last != GroupsCheck::Missing {
-            return Ok(GroupsCheck::Missing);
-        }
-        queues.add_groups(shard.id(), &missing).await?;
-        Ok::<_, queue::Error>(GroupsCheck::Complete(now))
-    };
-    checked.await.unwrap_or_else(|error| {
-        tracing::debug!(shard = %shard.id(), %error, "the topic's queue groups are not known");
-        match last {
-            GroupsCheck::Complete(_) => GroupsCheck::Complete(now),
-            GroupsCheck::Failing(since) => GroupsCheck::Failing(since),
-            GroupsCheck::Pending | GroupsCheck::Missing => GroupsCheck::Failing(now),
-        }
-    })
 }
 
 /// Like [`start_by_time`], by the monotonic clock, while append times lie in the future.

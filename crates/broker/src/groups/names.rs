@@ -9,7 +9,7 @@ use super::lead::look;
 use super::{Error, GroupCoordinator};
 use crate::forward::{Wire, declare_request};
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, NodeId, ShardId};
+use flotilla_types::{GroupId, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ impl GroupCoordinator {
     /// Whether a queue group has this name. Without a controller, the result may be outdated.
     pub(crate) async fn has_queue(&self, group: &GroupId) -> Result<bool, String> {
         if !self.has_queue_records() {
-            return Ok(self.find_queue(group).await?.is_some());
+            return self.find_queue(group).await;
         }
         self.refresh_queue_records().await;
         Ok(!self.queue_record(group).topics.is_empty())
@@ -51,16 +51,16 @@ impl GroupCoordinator {
         }
     }
 
-    /// A partition that has a queue group of this name, and its leader. Fails while a leader is silent. Partitions without
+    /// Whether a partition has a queue group of this name. Fails while a leader is silent. Partitions without
     /// a majority are ignored, because they would otherwise prevent all new groups until they recover.
-    pub(crate) async fn find_queue(&self, group: &GroupId) -> Result<Option<(NodeId, ShardId)>, String> {
-        if let Some(shard) = self.queue_here(group) {
-            return Ok(Some((self.info.id, shard)));
+    pub(crate) async fn find_queue(&self, group: &GroupId) -> Result<bool, String> {
+        if self.queue_here(group).is_some() {
+            return Ok(true);
         }
         let request = FindQueueGroup { group: group.clone() };
         let (responses, missing) = self.gather_all(self, NAME_CHECK_MAX, request).await.partial();
-        let found = responses.into_iter().find_map(|(node, shard)| Some((node, shard?)));
-        if found.is_none()
+        let found = responses.values().any(Option::is_some);
+        if !found
             && !missing.is_empty()
             && let Some(node) =
                 self.routes().partitions().find_map(|(.., placed)| self.silent_leader(placed, &missing))

@@ -2,7 +2,7 @@
 //!
 //! The report reads no log, so it is not cached, and a replay or purge is visible immediately.
 
-use super::{MissingNodes, Monitor, NODE_TIMEOUT, NodeFailure};
+use super::{MissingNodes, Monitor, NODE_TIMEOUT};
 use crate::admin;
 use crate::context::Context;
 use crate::core::of_queues;
@@ -61,19 +61,14 @@ pub(crate) struct QueueReport {
 }
 
 impl Monitor {
-    /// Queries only the partitions of the group's topics. Returns `None` if no responding node has the group, or if a node
-    /// needs an upgrade to report its topics.
+    /// Queries only the partitions of the group's topics. Returns `None` if no responding node has the group.
     pub async fn queue_group(&self, context: &Context, group: &GroupId) -> Option<QueueGroup> {
         let mut topics = self.queues.topics_of(&self.queue_record(group));
         if !self.has_queue_records() {
-            let (report, missing) = self.load_queues(Some(group)).await;
-            if missing.values().any(|failure| *failure == NodeFailure::NeedsUpgrade) {
-                return None;
-            }
+            let (report, _) = self.load_queues(Some(group)).await;
             topics.extend(report.sources.into_iter().map(|(_, topic, _)| topic));
         }
-        let (partitions, _) =
-            self.queues.stats_within(group, Some(&topics), Some(NODE_TIMEOUT)).await.ok()?;
+        let partitions = self.queues.stats_within(group, Some(&topics), Some(NODE_TIMEOUT)).await.ok()?;
         self.queues.describe_partitions(context, group, partitions).await.ok()?
     }
 

@@ -19,7 +19,6 @@ mod transactional;
 
 use super::QueueManager;
 use super::backlog::dead;
-use super::partition::release::released;
 use super::partition::{QueuePartition, Version};
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
 use super::types::batch::{DecodedBatch, LogRecord};
@@ -36,8 +35,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of records that one proposal reclaims from the workers of an earlier leader.
-const RECLAIM_BATCH_MAX: usize = 1_000;
 /// A delivery ends once it has loaded batches for this long. Those of different tenants can be far apart.
 const LOAD_TIME: Duration = Duration::from_millis(50);
 /// How long a worker waits for the deliveries to others while the node lacks memory.
@@ -102,9 +99,6 @@ impl QueueManager {
         }
         let mut offer = Offer::new(queue, &picked.records, (now, expires));
         queue.dead_letter_expired(picked.expired).await?;
-        if let Some(last) = picked.records.iter().map(|record| record.offset).max() {
-            queue.reach(last).await?;
-        }
         let (deliveries, sampled) = queue.deliveries((&picked.records, expires), request).await?;
         if deliveries.is_empty() {
             queue.check_led()?;
@@ -148,16 +142,8 @@ impl QueuePartition {
         self.catch_up().await?;
         self.forget_removed();
         self.advance_time();
-        let is_ranked = self.table.lock().is_ranked();
-        if !is_ranked {
-            self.reclaim_doubtful(wanted.1).await?;
-        }
         let version = self.version();
         self.fill(wanted.0, wanted.1).await?;
-        // Only the scan shows which records of a ranked table are next.
-        if is_ranked {
-            self.reclaim_doubtful(wanted.1).await?;
-        }
         Ok(version)
     }
 
@@ -221,16 +207,6 @@ impl QueuePartition {
         if has_ready {
             self.notify();
         }
-    }
-
-    /// Releases the records that an earlier leader may have delivered and that no worker claimed in the grace period.
-    async fn reclaim_doubtful(&self, wanted: usize) -> Result<(), Error> {
-        let now = self.env.clock.monotonic();
-        let doubtful = self.table.lock().doubtful_for(wanted, now, RECLAIM_BATCH_MAX);
-        if doubtful.is_empty() {
-            return Ok(());
-        }
-        self.propose(doubtful.into_iter().map(released).collect()).await.map(|_| ())
     }
 
     /// Limits the waits for memory, which would otherwise add up for new streams and for operations on the group.

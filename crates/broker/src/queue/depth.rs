@@ -20,7 +20,6 @@ use super::types::request::is_default;
 use super::types::run::Run;
 use aborted::Aborted;
 use flotilla_machine::queue::Queue;
-use flotilla_machine::queue::parked::Totals;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Offset};
 use serde::{Deserialize, Serialize};
@@ -78,8 +77,6 @@ impl Depth {
 struct LeaderView {
     leased: BTreeSet<Offset>,
     counts: Counts,
-    /// The jobs that are parked only in this node's store.
-    local: Totals,
     /// The open records from this offset on have not been examined, except for `known_beyond` of them.
     examined_to: Offset,
     known_beyond: u64,
@@ -142,7 +139,6 @@ impl QueuePartition {
         Some(LeaderView {
             leased: table.leased().collect(),
             counts: table.counts(now),
-            local: backlog.local.as_ref().map(|local| *local.totals()).unwrap_or_default(),
             examined_to,
             known_beyond: table.records_from(examined_to) as u64,
             revisits: backlog.due_revisits(table.cursor(), now).collect(),
@@ -154,7 +150,7 @@ impl QueuePartition {
 
 /// `undecided` has the last stable offset and the high watermark, and `aborted` the records between them.
 fn count(queue: &Queue, view: &LeaderView, (stable, end): Run, aborted: &Aborted) -> Depth {
-    let (parked, local, counts) = (queue.parking().totals(), &view.local, &view.counts);
+    let (parked, counts) = (queue.parking().totals(), &view.counts);
     let open = |(from, to): Run| queue.open_between(from, to);
     let in_transaction = open((stable, end)).saturating_sub(aborted.runs.iter().copied().map(open).sum());
 
@@ -166,16 +162,15 @@ fn count(queue: &Queue, view: &LeaderView, (stable, end): Run, aborted: &Aborted
         taken
     };
     let acquired = take(view.leased.iter().filter(|offset| !queue.is_closed(**offset)).count() as u64);
-    let archiving =
-        take(queue.dead().count() as u64 + parked.dead + parked.expired + local.expired + counts.expired);
-    let delayed = take(parked.delayed + local.delayed + counts.delayed);
-    let blocked = take(parked.blocked + local.blocked + counts.blocked);
+    let archiving = take(queue.dead().count() as u64 + parked.dead + parked.expired + counts.expired);
+    let delayed = take(parked.delayed + counts.delayed);
+    let blocked = take(parked.blocked + counts.blocked);
 
     let unread = open((view.examined_to, stable)).saturating_sub(view.known_beyond);
     let unread = (unread + view.revisits.iter().copied().map(open).sum::<u64>()).min(available);
     let outdated = match (view.has_outdated_jobs, view.has_due_timer) {
-        (true, _) => parked.jobs() + local.jobs(),
-        (false, true) => parked.delayed + local.delayed,
+        (true, _) => parked.jobs(),
+        (false, true) => parked.delayed,
         (false, false) => 0,
     };
     let unscanned = (unread + outdated).min(available + delayed + blocked) + open((aborted.searched_to, end));

@@ -3,7 +3,6 @@
 pub(crate) mod append_once;
 mod compacted;
 pub(super) mod edit;
-pub(crate) mod legacy;
 mod lifecycle;
 pub(crate) mod message_ids;
 pub(crate) mod policy;
@@ -84,8 +83,7 @@ pub(crate) struct Local {
     /// Wakes the maintenance task.
     pub(super) maintenance: Arc<Notify>,
     pub(super) unsent: Arc<Mutex<Vec<ReleaseUnsent>>>,
-    /// One of them is held while a partition is compared with a group's record and updated.
-    pub(super) sync_locks: [tokio::sync::Mutex<()>; 32],
+    sync_locks: [Arc<tokio::sync::Mutex<()>>; 32],
     /// When each node last failed to report its priorities.
     pub(super) silent_nodes: Mutex<BTreeMap<NodeId, Monotonic>>,
     /// When the tenants of each group were last found to wait in equally many partitions.
@@ -103,6 +101,12 @@ impl Local {
         self.numbers.fetch_add(1, Ordering::Relaxed) + 1
     }
 
+    /// Held while a partition's groups are defined, migrated or deleted. Partitions share these locks, so a task holds at most
+    /// one, and takes it before `takeover_lock`.
+    pub(crate) fn sync_lock(&self, shard: ShardId) -> &Arc<tokio::sync::Mutex<()>> {
+        &self.sync_locks[shard.get() as usize % self.sync_locks.len()]
+    }
+
     pub(super) fn find(&self, (shard, group): &Key) -> Option<Arc<QueuePartition>> {
         self.served.lock().get(shard)?.get(group).cloned()
     }
@@ -118,6 +122,7 @@ impl Local {
     }
 
     /// The group in any partition that this node leads.
+    #[cfg(test)]
     pub(super) fn find_any(&self, group: &GroupId) -> Option<Arc<QueuePartition>> {
         self.all().into_iter().find(|queue| queue.group == *group && queue.is_current())
     }

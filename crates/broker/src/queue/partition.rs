@@ -15,7 +15,7 @@ pub(super) mod results;
 pub(super) mod watch;
 
 use super::log::LogReader;
-use super::table::{Table, Takeover, WINDOW};
+use super::table::{Table, WINDOW};
 use super::types::delivery_id::DeliveryId;
 use super::types::error::Error;
 use super::types::request::{ReleaseUnsent, Side};
@@ -27,17 +27,13 @@ use backlog::Backlog;
 use bytes::Bytes;
 use counters::{GroupCounters, OUTCOMES};
 use flotilla_machine::partitions::Partition;
-use flotilla_machine::queue::parked::Parking;
-use flotilla_machine::queue::{
-    Command, End, Outcome, Queue, Record, Refusal, Settled, Settlement, is_crash, limits_results,
-};
+use flotilla_machine::queue::{Command, End, Outcome, Queue, Record, Refusal, Settled, Settlement, is_crash};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::Span;
 use flotilla_types::{
-    Clock, FeatureLevel, GroupId, LogIndex, Monotonic, Offset, PartitionId, ShardId, Term, TimestampMs,
-    TopicId, TopicName,
+    Clock, GroupId, LogIndex, Monotonic, Offset, PartitionId, ShardId, Term, TimestampMs, TopicId, TopicName,
 };
 use history::History;
 use limiter::Permits;
@@ -45,14 +41,11 @@ use outbox::Outbox;
 use outcomes::SideStats;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::sync::watch::Sender;
 
-/// The replicated upper bound of delivered offsets is set this far ahead of the actual deliveries. Below feature
-/// level 16, a new leader cannot know whether workers hold the records in between.
-const REACH_AHEAD: u64 = 1_024;
 /// The longest interval between maintenance rounds, and the interval between updates of the depth metrics.
 pub(super) const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// A partition counts as polled for this long after a worker's request. It exceeds the interval of a waiting `Pull`.
@@ -74,13 +67,6 @@ pub(super) struct Environment {
     pub maintenance: Arc<Notify>,
     /// The requests that the maintenance task has yet to send.
     pub unsent: Arc<Mutex<Vec<ReleaseUnsent>>>,
-}
-
-impl Environment {
-    /// The time that a new leader adds to the leases of its predecessor.
-    pub fn grace(&self) -> Duration {
-        self.core.config.queues.reconnect_grace
-    }
 }
 
 impl std::fmt::Debug for Environment {
@@ -143,14 +129,8 @@ pub(crate) struct QueuePartition {
     /// Counted while the group has a canary share. Locked after the table.
     pub(super) outcomes: Mutex<[SideStats; 2]>,
     permits: [Mutex<Permits>; 2],
-    /// The offset after the highest delivered record.
-    delivered_to: AtomicU64,
-    /// The replicated upper bound of delivered offsets, exclusive.
-    reached: AtomicU64,
     /// The highest difference between wall and monotonic time that the table has seen.
     clock_anchor: AtomicI64,
-    /// Whether the grace period has started, which background work does not trigger.
-    is_grace_started: AtomicBool,
     /// When a worker last requested records.
     polled_at: Mutex<Option<Monotonic>>,
     pub(super) pullers: Mutex<pullers::Pullers>,
@@ -167,24 +147,10 @@ impl QueuePartition {
         env: Environment,
     ) -> Result<Arc<Self>, Error> {
         let term = shard.leadership().term;
-        let found = shard.read(|state| {
-            let at = state.applied().map_or(LogIndex(0), |last| last.index);
-            let queue = state.partition()?.queues().get(&group)?;
-            let reach = queue.reach().min(state.partition()?.next_offset());
-            let (at, reach) = queue.tracking().map_or((at, reach), |start| (start.since, start.reach));
-            Some((
-                at,
-                reach,
-                queue.reach(),
-                queue.created(),
-                queue.start(),
-                queue.policy().clone(),
-                queue.settings().clone(),
-            ))
+        let found = read_queue(&shard, &group, |queue| {
+            (queue.created(), queue.start(), queue.policy().clone(), queue.settings().clone())
         });
-        let found = found.ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
-        let (at, reach, reached, created, start, policy, settings) = found;
-        let takeover = Takeover { at, reach, grace_until: env.clock.monotonic().plus(env.grace()) };
+        let (created, start, policy, settings) = found.ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
         let window = env.core.config.queues.window.unwrap_or(WINDOW);
         Ok(Arc::new(Self {
             group,
@@ -193,9 +159,7 @@ impl QueuePartition {
             env,
             term,
             created,
-            table: Mutex::new(
-                Table::new(policy, takeover, start).with_window(window).with_settings(settings),
-            ),
+            table: Mutex::new(Table::new(policy, start).with_window(window).with_settings(settings)),
             backlog: Mutex::default(),
             delivery_lock: tokio::sync::Mutex::default(),
             ahead: Mutex::default(),
@@ -204,10 +168,7 @@ impl QueuePartition {
             attempts: Mutex::default(),
             outcomes: Mutex::default(),
             permits: Default::default(),
-            delivered_to: AtomicU64::new(0),
-            reached: AtomicU64::new(reached.get()),
             clock_anchor: AtomicI64::new(i64::MIN),
-            is_grace_started: AtomicBool::new(false),
             polled_at: Mutex::default(),
             pullers: Mutex::default(),
             waiters: Waiters::default(),
@@ -255,7 +216,7 @@ impl QueuePartition {
     pub(super) async fn end(&self) {
         let _delivering = self.delivery_lock.lock().await;
         self.stop();
-        self.reset_backlog();
+        self.backlog.lock().reset();
     }
 
     /// Like `end`, for a caller that holds the delivery lock.
@@ -264,13 +225,6 @@ impl QueuePartition {
         self.is_over.store(true, Ordering::Release);
         drop(outbox);
         self.notify_all();
-    }
-
-    /// Starts the period in which workers can reclaim their records. Only the first call has an effect.
-    pub(super) fn start_grace(&self) {
-        if !self.is_grace_started.swap(true, Ordering::AcqRel) {
-            self.table.lock().extend_grace(self.env.clock.monotonic().plus(self.env.grace()));
-        }
     }
 
     pub(super) fn permits(&self, side: Side) -> MutexGuard<'_, Permits> {
@@ -379,35 +333,10 @@ impl QueuePartition {
         }
     }
 
-    /// Whether the group's leases are replicated.
-    pub(super) fn is_tracked(&self) -> bool {
-        self.read_state(|state| state.tracking().is_some()).unwrap_or(false)
-    }
-
-    /// Whether the partition has adopted a feature level.
-    pub(super) fn has_level(&self, level: FeatureLevel) -> bool {
-        self.shard.read(flotilla_machine::Shard::level) >= level
-    }
-
-    /// Whether the partition would refuse the acknowledgements that leave too many gaps.
-    pub(super) fn limits_gaps(&self) -> bool {
-        limits_results(self.shard.read(flotilla_machine::Shard::level))
-    }
-
-    /// Ensures that the replicated upper bound of delivered offsets covers `last`.
-    pub(super) async fn reach(&self, last: Offset) -> Result<(), Error> {
-        self.delivered_to.fetch_max(last.get().saturating_add(1), Ordering::AcqRel);
-        // The entry with the leases advances it too.
-        if last.get() < self.reached.load(Ordering::Acquire) || self.is_tracked() {
-            return Ok(());
-        }
-        self.propose(Vec::new()).await.map(|_| ())
-    }
-
     /// Proposes settlements and applies their results to the table. Returns one result per settlement, in order. The
     /// log order is the order of the calls, regardless of when the returned futures are polled.
     pub(super) fn propose(&self, settlements: Vec<Settlement>) -> impl Future<Output = ProposalResult> {
-        let (proposal, reach) = self.submit(settlements.clone());
+        let proposal = self.submit(settlements.clone());
         async move {
             let outcome = match await_applied(proposal, self.env.core.config.forward_timeout).await? {
                 Applied::Queue(outcome) => *outcome,
@@ -415,7 +344,6 @@ impl QueuePartition {
             };
             match outcome {
                 Outcome::Settled(settled) => {
-                    self.reached.fetch_max(reach, Ordering::AcqRel);
                     self.apply_results(&settlements, &settled);
                     Ok(settled)
                 }
@@ -425,15 +353,11 @@ impl QueuePartition {
         }
     }
 
-    /// Like `propose`, without a timeout or an effect on the table. Also returns the proposed bound of delivered offsets.
-    pub(super) fn submit(&self, settlements: Vec<Settlement>) -> (Proposal, u64) {
-        let last = settlements.iter().map(last_of).max().unwrap_or(0);
-        let delivered_to = self.delivered_to.load(Ordering::Acquire);
-        let reach =
-            last.max(delivered_to.saturating_add(REACH_AHEAD)).max(self.reached.load(Ordering::Acquire));
-        let command =
-            Command::Settle { group: self.group.clone(), settlements, reach: Offset(reach), now: self.now() };
-        (self.shard.propose(Entry::Queue(command), Bytes::new()), reach)
+    /// Like `propose`, without a timeout or an effect on the table.
+    pub(super) fn submit(&self, settlements: Vec<Settlement>) -> Proposal {
+        let reach = Offset(settlements.iter().map(last_of).max().unwrap_or(0));
+        let command = Command::Settle { group: self.group.clone(), settlements, reach, now: self.now() };
+        self.shard.propose(Entry::Queue(command), Bytes::new())
     }
 
     pub(super) fn apply_results(&self, settlements: &[Settlement], settled: &[Result<Settled, Refusal>]) {
@@ -534,13 +458,10 @@ impl QueuePartition {
     /// The first open record, if the table lacks it because a proposal was applied after its timeout.
     pub(super) fn missed(&self) -> Option<(Offset, LogIndex)> {
         let table = self.table.lock();
-        // A job that is parked only on this node is open too.
-        let first_local = self.backlog.lock().local.as_ref().and_then(Parking::first);
         let first = self.read_state(|state| {
             let offset = state.next_open(Offset(0));
             let record = state.record(offset).cloned().unwrap_or_default();
-            (record.dead.is_none() && first_local.is_none_or(|first| offset < first))
-                .then_some((offset, record.since))
+            record.dead.is_none().then_some((offset, record.since))
         });
         first.ok().flatten().filter(|(offset, _)| table.misses(*offset))
     }
@@ -566,7 +487,7 @@ impl QueuePartition {
             *self.outcomes.lock() = Default::default();
         }
         *table = table.with_policy(policy, start).with_settings(settings);
-        self.reset_backlog();
+        self.backlog.lock().reset();
         drop(table);
         self.notify();
         Ok(())
@@ -605,7 +526,7 @@ impl QueuePartition {
 }
 
 /// Reads a group's replicated state. Returns `None` if the partition has no such group.
-pub(super) fn read_queue<T>(shard: &Shard, group: &GroupId, read: impl FnOnce(&Queue) -> T) -> Option<T> {
+pub(crate) fn read_queue<T>(shard: &Shard, group: &GroupId, read: impl FnOnce(&Queue) -> T) -> Option<T> {
     shard.read(|state| state.partition()?.queues().get(group).map(read))
 }
 
@@ -650,7 +571,7 @@ pub(super) fn refused(error: ProposeError) -> Error {
 }
 
 /// Proposes a command other than a settlement, and waits for its outcome.
-pub(super) async fn configure(core: &Core, shard: &Shard, command: Command) -> Result<Outcome, Error> {
+pub(crate) async fn configure(core: &Core, shard: &Shard, command: Command) -> Result<Outcome, Error> {
     let proposal = core.propose_as("configure queue", shard, Entry::Queue(command));
     match await_applied(proposal, core.config.forward_timeout).await? {
         Applied::Queue(outcome) => match *outcome {

@@ -25,8 +25,7 @@ use super::manager::routing::CONCURRENCY;
 use super::types::error::Error;
 use super::types::names::check_group;
 use crate::context::Context;
-use crate::forward::RequestError;
-use flotilla_types::{FeatureLevel, GroupId, Permission, Resource, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
 use futures::StreamExt;
 use members::Members;
 use parking_lot::Mutex;
@@ -41,13 +40,11 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct ShareGroups {
     queues: Arc<QueueManager>,
     members: Mutex<Members>,
-    /// Held while a group without a record is created, so that its partitions agree on its policy and start.
-    creation: tokio::sync::Mutex<()>,
 }
 
 impl ShareGroups {
     pub fn new(queues: Arc<QueueManager>) -> Self {
-        Self { queues, members: Mutex::default(), creation: tokio::sync::Mutex::default() }
+        Self { queues, members: Mutex::default() }
     }
 
     /// This node must lead the group's coordinator. The first member creates the queue group.
@@ -113,22 +110,13 @@ impl ShareGroups {
         if topics.is_empty() {
             return Ok(());
         }
-        let has_records = queues.has_level(FeatureLevel::V0_3);
-        if !has_records && queues.groups.has_queue(group).await.map_err(Error::Unavailable)? {
-            return topics.iter().try_for_each(|topic| queues.check_uncompacted(topic));
-        }
-        let creating = if has_records { None } else { Some(self.creation.lock().await) };
         let (stored, record) = (configs::stored(queues, group).await?, queues.current_record(group).await?);
-        let mut initial = configs::apply(configs::defaults(queues, &topics), &stored)?;
+        let initial = configs::apply(configs::defaults(queues, &topics), &stored)?;
         let is_native = !record.topics.is_empty() && !configs::is_from_kafka(&record.definition.settings);
         let start_after =
             since.map(|since| configs::start_after(&stored, since, is_native)).transpose()?.flatten();
-        if has_records && !configs::is_from_kafka(&initial.settings) {
-            initial.settings.start_after = start_after;
-        }
         let edit = Edit { initial: Some(initial), topics, start_after, ..Edit::default() };
         let edited = queues.edit_group(context, group, &edit).await?;
-        drop(creating);
         let topics = edited.into_iter().flat_map(|edited| edited.record.topics.into_keys()).collect();
         // A partition without a leader gets the same start later.
         _ = tokio::time::timeout(SYNC_TIMEOUT, queues.sync_topics(group, topics)).await;
@@ -143,17 +131,14 @@ impl ShareGroups {
                 members.expire(self.queues.clock.monotonic(), |group| self.check_coordinator(group).is_ok());
                 members.take_departures()
             };
-            if self.queues.has_level(FeatureLevel::V0_4) {
-                let attempts = futures::stream::iter(departures).map(|left| left.end_leases(&self.queues));
-                let pending: Vec<_> = attempts.buffered(CONCURRENCY).collect().await;
-                self.members.lock().add_departures(pending.into_iter().flatten());
-            }
+            let attempts = futures::stream::iter(departures).map(|left| left.end_leases(&self.queues));
+            let pending: Vec<_> = attempts.buffered(CONCURRENCY).collect().await;
+            self.members.lock().add_departures(pending.into_iter().flatten());
         }
     }
 
     fn check_coordinator(&self, group: &GroupId) -> Result<(), Error> {
         check_group(group)?;
-        self.queues.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
         Ok(self.queues.groups.coordinator(group).map(drop)?)
     }
 }

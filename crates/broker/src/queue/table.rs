@@ -2,8 +2,7 @@
 //! holder of each lease. It uses neither a clock, the log nor the store, so its rules are tested without them.
 //!
 //! 1. Records enter from the log or from the store ([`Table::learn`]), as `sources` requests them. Each one is ready,
-//!    delayed, blocked by an earlier record of its key, or doubtful because an earlier leader may have delivered it without
-//!    replicating the lease.
+//!    delayed, or blocked by an earlier record of its key.
 //! 2. Those that would wait for long leave again, to be parked (`window`).
 //! 3. Ready records are leased to workers ([`Table::pick`]), in log order or by priority and tenant (`order`).
 //! 4. The replicated outcome of a delivery is applied with [`Table::settled`] or [`Table::returned`].
@@ -12,7 +11,6 @@ mod breakers;
 mod isolation;
 mod keys;
 mod leases;
-mod legacy;
 mod lines;
 mod order;
 mod pick;
@@ -60,7 +58,7 @@ pub(super) struct Lease {
     pub delivered_at: TimestampMs,
     /// The worker has yet to confirm, with an extension, that it starts processing the record.
     pub is_unconfirmed: bool,
-    /// The holder's side. It is unknown for a lease that was reclaimed without a stream.
+    /// The holder's side. It is unknown for an inherited lease until its worker opens a stream.
     pub side: Option<Side>,
     /// An earlier leader granted it.
     pub is_inherited: bool,
@@ -71,8 +69,6 @@ enum State {
     Ready(Side),
     Leased(Lease),
     Delayed(TimestampMs),
-    /// An earlier leader may have delivered it.
-    Doubtful(Side),
     /// An earlier record of its key is not settled.
     Blocked,
     /// It is ready, but about to be parked.
@@ -97,17 +93,6 @@ struct Entry {
     /// When it first became ready for the canary; 0 until then.
     offered_at: TimestampMs,
     state: State,
-}
-
-/// The state that an earlier leader left behind.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Takeover {
-    /// The last entry that was applied when this leader took over.
-    pub at: LogIndex,
-    /// Records at or above this offset have never been delivered.
-    pub reach: Offset,
-    /// The end of the grace period, in which workers can claim the records that they hold.
-    pub grace_until: Monotonic,
 }
 
 /// A worker's latest stream.
@@ -138,7 +123,6 @@ pub(super) struct Counts {
 pub(super) struct Table {
     policy: Policy,
     settings: Settings,
-    takeover: Takeover,
     /// The number of waiting records that it aims to keep: of the ready ones of each priority, of the blocked ones, and of
     /// the delayed ones.
     window: usize,
@@ -148,8 +132,6 @@ pub(super) struct Table {
     unread_from: Offset,
     /// The lowest offset that was reopened since the current scan started.
     reopened: Option<Offset>,
-    /// No leader has scanned this offset or any later one.
-    furthest: Offset,
     /// The offset after the last lease that preceded its scan. The keys of leases are known once the cursor has reached it.
     claimed_to: Offset,
     entries: BTreeMap<Offset, Entry>,
@@ -159,7 +141,6 @@ pub(super) struct Table {
     delayed: [BTreeSet<(TimestampMs, Offset)>; 2],
     /// No record expires before this time.
     expires_from: TimestampMs,
-    doubtful: BTreeSet<Offset>,
     leases: BTreeSet<(Monotonic, Offset)>,
     held: BTreeMap<Holder, BTreeSet<Offset>>,
     /// The leased records that are delivered alone.
@@ -193,10 +174,6 @@ pub(super) struct Table {
     waiting_keys: BTreeSet<u64>,
     /// The number of leases of each tenant, if the table is ranked.
     tenant_leases: BTreeMap<u64, u32>,
-    /// Near the limit on settled ranges, the only records that each side may receive.
-    in_order: Option<[Vec<Offset>; 2]>,
-    /// While they are, the offset from which parked jobs are taken.
-    in_order_from: Option<Offset>,
     /// The number of records that `pick` has leased.
     pub deliveries: u64,
     /// Whether the previous request ended before it had taken the parked jobs that it needed.
@@ -204,23 +181,20 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub fn new(policy: Policy, takeover: Takeover, start: Offset) -> Self {
+    pub fn new(policy: Policy, start: Offset) -> Self {
         Self {
             policy,
             settings: Settings::default(),
-            takeover,
             window: WINDOW,
             cursor: start,
             unread_from: Offset(u64::MAX),
             reopened: None,
-            furthest: takeover.reach,
             claimed_to: Offset(0),
             entries: BTreeMap::new(),
             lanes: Default::default(),
             split: Split::default(),
             delayed: Default::default(),
             expires_from: TimestampMs::MAX,
-            doubtful: BTreeSet::new(),
             leases: BTreeSet::new(),
             held: BTreeMap::new(),
             held_alone: BTreeSet::new(),
@@ -239,8 +213,6 @@ impl Table {
             parked_keys: BTreeMap::new(),
             waiting_keys: BTreeSet::new(),
             tenant_leases: BTreeMap::new(),
-            in_order: None,
-            in_order_from: None,
             deliveries: 0,
             is_refilling: false,
         }
@@ -276,8 +248,7 @@ impl Table {
 
     /// A new table with another policy. Workers keep their leases, and all other records are rescanned.
     pub fn with_policy(&mut self, policy: Policy, start: Offset) -> Self {
-        let mut table = Self::new(policy, self.takeover, start);
-        (table.furthest, table.window) = (self.furthest, self.window);
+        let mut table = Self::new(policy, start).with_window(self.window);
         table.releases = std::mem::take(&mut self.releases);
         table.streams = std::mem::take(&mut self.streams);
         for (_, offset) in &self.leases {
@@ -322,7 +293,6 @@ impl Table {
 
     /// Advances the cursor to `offset`, but not past a record that was reopened during the scan.
     pub fn scanned_to(&mut self, offset: Offset) {
-        self.furthest = self.furthest.max(offset);
         let cursor = self.cursor.max(offset);
         self.cursor = self.reopened.map_or(cursor, |reopened| cursor.min(reopened));
     }
@@ -351,7 +321,7 @@ impl Table {
             self.keys.entry(key).or_default().insert(offset);
         }
         if let Some(entry) = self.entries.get_mut(&offset) {
-            // The entry may stem from a worker's claim that preceded the scan.
+            // The entry may stem from a lease that preceded the scan.
             let counted_for = entry.fields.tenant;
             (entry.fields, entry.is_seen) = (fields, true);
             if matches!(entry.state, State::Leased(_)) {
@@ -412,8 +382,6 @@ impl Table {
             State::Delayed(until)
         } else if entry.state == State::Surplus {
             State::Surplus
-        } else if offset < self.takeover.reach && entry.since <= self.takeover.at {
-            State::Doubtful(self.side_of(entry))
         } else {
             State::Ready(self.side_of(entry))
         };
@@ -432,7 +400,7 @@ impl Table {
         let key = entry.fields.key.filter(|_| self.policy.order_by_key);
         let (offer, delays) = ((entry.offered_at, offset), usize::from(entry.is_replayed));
         let (class, previous) = (entry.class(), std::mem::replace(&mut entry.state, state));
-        if matches!(state, State::Ready(_) | State::Doubtful(_) | State::Leased(_)) {
+        if matches!(state, State::Ready(_) | State::Leased(_)) {
             self.outgoing.remove(&offset);
         }
         if self.is_ranked() {
@@ -461,7 +429,6 @@ impl Table {
                 }
             }
             State::Delayed(until) => _ = self.delayed[delays].remove(&(until, offset)),
-            State::Doubtful(_) => _ = self.doubtful.remove(&offset),
             State::Blocked | State::Surplus => {}
         }
         match state {
@@ -481,14 +448,13 @@ impl Table {
                 self.out.extend(key.map(|key| (key, offset)));
             }
             State::Delayed(until) => _ = self.delayed[delays].insert((until, offset)),
-            State::Doubtful(_) => _ = self.doubtful.insert(offset),
             State::Blocked | State::Surplus => {}
         }
     }
 
     /// Updates the rankings for a record's change of state.
     fn rank(&mut self, offset: Offset, class: Class, (previous, state): (State, State)) {
-        if let State::Ready(side) | State::Doubtful(side) = previous {
+        if let State::Ready(side) = previous {
             self.lanes[side as usize].ranking.remove(class, offset);
         }
         match (previous, state) {
@@ -497,7 +463,7 @@ impl Table {
             (_, State::Leased(_)) => self.count_lease(class.tenant, 1),
             _ => {}
         }
-        if let State::Ready(side) | State::Doubtful(side) = state {
+        if let State::Ready(side) = state {
             let leases = self.leases_of(class.tenant);
             self.lanes[side as usize].ranking.insert(class, offset, leases);
         }
@@ -619,7 +585,7 @@ impl Table {
                 _ if entry.is_expired(now) => counts.expired += 1,
                 State::Delayed(_) => counts.delayed += 1,
                 State::Blocked => counts.blocked += 1,
-                State::Ready(_) | State::Doubtful(_) | State::Surplus => {}
+                State::Ready(_) | State::Surplus => {}
             }
             let due = entry.fields.due();
             counts.first_due = Some(counts.first_due.map_or(due, |first| first.min(due)));
@@ -632,23 +598,17 @@ impl Table {
         self.expires_from <= now
     }
 
-    /// The expired records that no worker can hold, each with the log index of its delivery id.
-    pub fn expired(&mut self, now: TimestampMs, monotonic: Monotonic) -> Vec<(Offset, LogIndex)> {
+    /// The expired records that no worker holds, each with the log index of its delivery id.
+    pub fn expired(&mut self, now: TimestampMs) -> Vec<(Offset, LogIndex)> {
         if !self.may_have_expired(now) {
             return Vec::new();
         }
         let times = self.entries.values().filter_map(|entry| entry.fields.expire_at);
         self.expires_from = times.min().unwrap_or(TimestampMs::MAX);
-        let free = self.entries.iter().filter(|(offset, _)| !self.may_be_held(**offset, monotonic));
+        let free = self.entries.iter().filter(|(_, entry)| !matches!(entry.state, State::Leased(_)));
         free.filter(|(_, entry)| entry.is_expired(now))
             .map(|(offset, entry)| (*offset, entry.since))
             .collect()
-    }
-
-    /// When the first lease expires or, if deliveries wait for doubtful records, the grace period ends.
-    pub fn next_due(&self) -> Option<Monotonic> {
-        let grace = self.awaits_release().then_some(self.takeover.grace_until);
-        self.next_expiry().into_iter().chain(grace).min()
     }
 
     /// When the first lease expires.

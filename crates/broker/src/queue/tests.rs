@@ -50,13 +50,11 @@ use crate::Broker;
 use crate::groups::CommitOffsets;
 use crate::testing::{Node, batch, batch_of, body, config, context, offset_commit};
 use flotilla_machine::Command as Entry;
-use flotilla_machine::queue::Command;
+use flotilla_machine::queue::{Command, Definition};
 use flotilla_testkit::until;
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{
-    Compression, FeatureLevel, GroupId, LevelRange, MemberId, Offset, PartitionId, Reason, TopicName, record,
-};
+use flotilla_types::{Compression, GroupId, MemberId, Offset, PartitionId, Reason, TopicName, record};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -79,15 +77,6 @@ async fn node_with(values: &[&str]) -> Node {
     if !values.is_empty() {
         node.produce(batch(&topic(), values, None)).await.unwrap();
     }
-    node
-}
-
-/// A node with an empty topic and its group. Its build supports only this feature level.
-async fn node_at(level: FeatureLevel) -> Node {
-    let level = flotilla_store::NodeLevel::in_memory(LevelRange::up_to(level), FeatureLevel::BASE);
-    let node = Node::start_on(config(), Node::new_store().with_level(level)).await;
-    node.topic("orders", 1, TopicSettings::default()).await;
-    configure(&node.broker, Policy::default()).await;
     node
 }
 

@@ -5,7 +5,7 @@ use crate::health::Status;
 use crate::testing::{Cluster, Node, batch_of, body, config, context, create, record};
 use crate::{Broker, Config, produce};
 use flotilla_types::topic::{Cleanup, Retention, TopicSettings};
-use flotilla_types::{Compression, FeatureLevel, NodeId, Offset, PartitionId, TopicName};
+use flotilla_types::{Compression, NodeId, Offset, PartitionId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -58,9 +58,6 @@ async fn a_leader_that_is_cut_off_from_the_controller_deletes_nothing() {
         node.link_timeout = Duration::ZERO;
     })
     .await;
-    let is_ready =
-        |cluster: &Cluster| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::COMPACTION));
-    cluster.until("the feature level", is_ready).await;
     let controller = cluster.broker(cluster.broker(NodeId(1)).routes().controller.unwrap().0);
     let leader = cluster.broker(NodeId(controller.node().get() % 3 + 1));
     let third = cluster.broker(NodeId(leader.node().get() % 3 + 1));
@@ -116,7 +113,6 @@ async fn a_leader_that_is_cut_off_from_the_controller_deletes_nothing() {
 async fn a_message_id_outlives_its_record_until_the_end_of_its_window() {
     let window = SHORT * 10;
     let node = Node::start(Config { retention_interval: INTERVAL, ..config() }).await;
-    node.await_level(FeatureLevel::V0_2).await;
     let broker = &node.broker;
     for (name, settings) in [
         ("time", by_time(Retention::For(SHORT))),

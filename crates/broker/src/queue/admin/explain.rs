@@ -127,20 +127,8 @@ impl QueueGroup {
                 (cause::TENANT_LIMIT, detail)
             }
             Obstacle::FailingTenants { tenants } => (cause::TENANT_FAILING, format!("{available} available, but workers have paused {tenants} of the tenants after consecutive failures")),
-Obstacle::Isolation => (cause::ISOLATED, "a job that crashed, expired or was released with others is delivered alone, to a worker without other jobs".to_owned()),
-Obstacle::Ranges => (
-                cause::LOG_ORDER,
-                format!(
-                    "too many records have overtaken the unsettled offset {}, so delivery follows the log until the gaps close",
-                    summary.start
-                ),
-            ),
-            Obstacle::TableFull { records } => (
-                cause::LOG_ORDER,
-                format!(
-                    "the leader tracks its limit of {records} records, so later ones wait regardless of their priority, tenant or key"
-                ),
-            ),
+            Obstacle::Isolation => (cause::ISOLATED, "a job that crashed, expired or was released with others is delivered alone, to a worker without other jobs".to_owned()),
+            Obstacle::Ranges => return None,
         };
         Some((cause, detail, None))
     }

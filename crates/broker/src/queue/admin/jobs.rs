@@ -16,11 +16,10 @@ pub use selection::JobSelector;
 pub use state::{Job, JobState};
 
 use crate::context::Context;
-use crate::forward::RequestError;
 use crate::queue::types::run::Run;
 use crate::queue::{Error, QueueManager};
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, GroupId, Offset, PartitionId, Reason, TimestampMs, TopicName, duration};
+use flotilla_types::{GroupId, Offset, PartitionId, Reason, TimestampMs, TopicName, duration};
 use selection::{Match, Part, Remaining, format_token};
 use std::time::Duration;
 
@@ -52,8 +51,6 @@ pub struct JobSelection {
 pub struct CancelPage {
     /// The jobs that this call has found.
     pub counts: Cancelled,
-    /// Whether the jobs that workers hold are not delivered again either.
-    pub covers_leased: bool,
     /// Empty once all partitions have been read.
     pub next_page_token: String,
 }
@@ -124,7 +121,6 @@ impl QueueManager {
         topic: &TopicName,
         list: &ListJobs,
     ) -> Result<JobPage, Error> {
-        self.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
         let limit = match list.page_size {
             0 => PAGE_DEFAULT,
             size @ ..=PAGE_MAX => size,
@@ -193,7 +189,7 @@ impl QueueManager {
                 ));
             }
         };
-        let CancelPage { counts, next_page_token, .. } = self.change_jobs(context, jobs, Some(due)).await?;
+        let CancelPage { counts, next_page_token } = self.change_jobs(context, jobs, Some(due)).await?;
         Ok(ReschedulePage { rescheduled: counts.cancelled, leased: counts.leased, next_page_token })
     }
 
@@ -204,11 +200,7 @@ impl QueueManager {
         jobs: &JobSelection,
         due: Option<TimestampMs>,
     ) -> Result<CancelPage, Error> {
-        let JobSelection { group, topic, target, validate_only, revoke_leases, page_token } = jobs;
-        let is_new = due.is_some() || matches!(target, JobSelector::MessageId(_));
-        let level = if is_new { FeatureLevel::V0_3 } else { FeatureLevel::V0_2 };
-        self.require_level(if *revoke_leases { FeatureLevel::V0_4 } else { level }).map_err(Error::remote)?;
-        let covers_leased = self.has_level(FeatureLevel::V0_3);
+        let JobSelection { group, topic, target, validate_only, page_token, .. } = jobs;
         let parts = self.split_selection(group, topic, Some(target), page_token).await?;
         self.recheck(context)?;
         // No partition changes if another one refuses the time, because one of its jobs expires first.
@@ -226,7 +218,7 @@ impl QueueManager {
                 None => _ = next.insert(part.partition, part.range),
             }
         }
-        Ok(CancelPage { counts, covers_leased, next_page_token: format_token(&next) })
+        Ok(CancelPage { counts, next_page_token: format_token(&next) })
     }
 
     /// `None` stands for a partition that has failed.

@@ -1,5 +1,7 @@
 //! Lists queue groups by name, in pages.
 
+pub(crate) mod partitions;
+
 use super::warnings::{Warning, warnings};
 use crate::context::Context;
 use crate::core::of_queues;
@@ -28,7 +30,7 @@ pub struct ListedQueue {
     pub topics: BTreeSet<TopicName>,
     /// It has connected workers or leased records.
     pub is_used: bool,
-    /// The largest number of workers that have a stream to one partition. Older nodes do not report it.
+    /// The largest number of workers that have a stream to one partition. Only a list from the records has it.
     #[serde(skip)]
     pub workers: u64,
     /// Records that are not settled. `None` = the filter does not ask for them, or a partition's leader cannot be
@@ -45,7 +47,7 @@ pub struct ListedQueue {
 }
 
 impl ListedQueue {
-    /// The policy in one of its partitions. Older nodes do not report it, and `warnings` is then empty.
+    /// The policy in one of its partitions.
     pub fn policy(&self) -> Option<Policy> {
         self.policy.clone().map(Policy::from)
     }
@@ -72,7 +74,7 @@ pub struct QueuePage {
 }
 
 /// Up to one more group than a page has, and the topics whose groups may be missing.
-pub(in crate::queue) type Listing = (BTreeMap<GroupId, ListedQueue>, BTreeSet<TopicName>);
+pub(crate) type Listing = (BTreeMap<GroupId, ListedQueue>, BTreeSet<TopicName>);
 
 declare_request! {
     /// Returns those of the groups that have workers or leases at a node.
@@ -102,7 +104,6 @@ impl QueueManager {
         self.serving_routes()?;
         let filter: Filter = list.filter.parse()?;
         let (after, limit) = (list.after()?, list.size());
-        self.require_id_levels(after.as_ref().map(GroupId::level))?;
         let timeout = context.remaining(self.clock.monotonic(), self.groups.report_timeout());
         // Without a controller, the local records may include a deleted group.
         let (found, unchecked) = if self.has_queue_records() && self.refresh_queue_records().await {

@@ -81,11 +81,12 @@ impl QueueManager {
         after: u32,
     ) -> Result<(), admin::Error> {
         let (routes, mut remaining) = (self.routes(), Duration::ZERO);
-        let looks_up = self.has_level(FeatureLevel::V0_4);
         // The controller refuses a topic with its own window.
-        let Some(route) = routes.topics.get(topic).filter(|route| {
-            route.config.dedup_window.is_none() && (route.resolved.dedup_window.is_some() || !looks_up)
-        }) else {
+        let Some(route) = routes
+            .topics
+            .get(topic)
+            .filter(|route| route.config.dedup_window.is_none() && route.resolved.dedup_window.is_some())
+        else {
             return Ok(());
         };
         let mut leaders = BTreeMap::<NodeId, Vec<ShardId>>::new();
@@ -93,21 +94,16 @@ impl QueueManager {
             leaders.entry(self.who_leads(placed).unwrap_or(self.info.id)).or_default().push(placed.shard);
         }
         for (node, shards) in leaders {
-            match self.send(node, DedupWindow { shards }).await {
-                Ok(window) => remaining = remaining.max(window),
-                Err(Error::Request(crate::forward::Error::Unsupported(_))) => {}
-                Err(error) => {
-                    return Err(admin::Error::remote(Error::Unavailable(error.to_string()).describe()));
-                }
-            }
+            let unavailable =
+                |error: Error| admin::Error::remote(Error::Unavailable(error.to_string()).describe());
+            remaining = remaining.max(self.send(node, DedupWindow { shards }).await.map_err(unavailable)?);
         }
         if remaining.is_zero() {
             return Ok(());
         }
-        let remedy = if looks_up { "set its dedup_window to 0" } else { "finalize the upgrade" };
         let expected = format!(
             "expected {before} while the topic deduplicates recent message IDs, whose retries would go to other \
-             partitions; {remedy}, or stop sending message IDs and retry in {}",
+             partitions; set its dedup_window to 0, or stop sending message IDs and retry in {}",
             flotilla_types::duration::format(Duration::from_secs(remaining.as_secs() + 1))
         );
         Err(admin::Error::invalid("partition_count", after, expected))

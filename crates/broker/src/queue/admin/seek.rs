@@ -21,7 +21,7 @@ use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use flotilla_machine::queue::{Command, Outcome};
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, GroupId, Offset, ShardId};
+use flotilla_types::{GroupId, Offset, ShardId};
 
 declare_request! {
     /// Returns the previous position and the new one. With `redeliver`, settled records from `to` on are reopened.
@@ -41,7 +41,6 @@ impl QueueManager {
         redeliver: bool,
     ) -> Result<Option<Seeked>, Error> {
         let Some(partitions) = self.seek_partitions(context, seek).await? else { return Ok(None) };
-        self.require_level(FeatureLevel::QUEUE_CONTROL).map_err(Error::remote)?;
         let (mut seeked, shards) = self.groups.plan_queue_seek(seek, &positions(partitions)).await?;
         let effects = self.seek_effects(context, &seek.group, &seeked.moves).await;
         context.review(effects, seek.validate_only).map_err(Error::remote)?;
@@ -80,7 +79,7 @@ impl QueueManager {
         check_group(&seek.group)?;
         if seek.validate_only {
             let topics = self.has_queue_records().then(|| self.topics_of(&self.queue_record(&seek.group)));
-            let (partitions, _) =
+            let partitions =
                 self.stats_within(&seek.group, topics.as_ref(), Some(self.groups.report_timeout())).await?;
             if !partitions.is_empty() {
                 return Ok(Some(partitions));
@@ -112,7 +111,7 @@ impl QueueManager {
     async fn seek_here(&self, request: SeekPartition) -> Result<(Offset, Offset), Error> {
         let SeekPartition { group, shard, to, redeliver } = request;
         self.ensure_group(shard, &group, true).await?;
-        let queue = self.serve(shard, &group, false).await?;
+        let queue = self.serve(shard, &group).await?;
         queue.confirm_led().await?;
         // A trim that is planned before a rewind and applied after it would delete the reopened records.
         let _suspended = self.suspend_trims(shard);

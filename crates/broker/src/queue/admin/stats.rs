@@ -17,8 +17,7 @@ use flotilla_machine::queue::settings_digest;
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, FeatureLevel, GroupId, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicName,
-    TransactionalId,
+    Failure, GroupId, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicName, TransactionalId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,7 +86,7 @@ pub struct QueueSummary {
     /// Whether the topic's restore is not finished.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_restoring: bool,
-    /// The limit that withholds available records or changes their order.
+    /// The limit that withholds available records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
     /// The retrying jobs that are in their backoff, and those that are due.
@@ -132,27 +131,20 @@ impl QueueManager {
         topic: Option<&TopicName>,
     ) -> Result<Vec<PartitionStats>, Error> {
         let topics = match topic {
-            Some(topic) => Some(BTreeSet::from([self.topic_route(topic)?.name.clone()])),
-            None if self.has_level(FeatureLevel::V0_3) => Some(self.find_topics(group).await?),
-            None => None,
+            Some(topic) => BTreeSet::from([self.topic_route(topic)?.name.clone()]),
+            None => self.find_topics(group).await?,
         };
-        let (stats, is_complete) = self.stats_within(group, topics.as_ref(), None).await?;
-        // An empty result means that the group does not exist, which requires a response for every partition.
-        if stats.is_empty() && !is_complete {
-            let why = format!("cannot look up queue group {group} while a partition has no reachable leader");
-            return Err(Error::Unavailable(why));
-        }
-        Ok(stats)
+        self.stats_within(group, Some(&topics), None).await
     }
 
-    /// Returns the statistics of these topics, or else of all that have the group, and whether all leaders responded. With a
-    /// `timeout` for each remote leader, it also skips offline ones.
+    /// Returns the statistics of these topics, or else of all that have the group. With a `timeout` for each remote leader, it
+    /// also skips offline ones.
     pub(crate) async fn stats_within(
         &self,
         group: &GroupId,
         topics: Option<&BTreeSet<TopicName>>,
         timeout: Option<Duration>,
-    ) -> Result<(Vec<PartitionStats>, bool), Error> {
+    ) -> Result<Vec<PartitionStats>, Error> {
         let routes = self.serving_routes()?;
         let selected: Vec<_> = match topics {
             Some(names) => names.iter().filter_map(|name| routes.topics.get(name)).collect(),
@@ -205,9 +197,7 @@ impl QueueManager {
             partition: *partition,
             summary: summaries.get(&placed.shard).cloned().unwrap_or_else(unknown),
         };
-        let is_complete =
-            wanted.iter().all(|(.., placed)| matches!(summaries.get(&placed.shard), Some(Ok(_))));
-        Ok((shown.map(stats).collect(), is_complete))
+        Ok(shown.map(stats).collect())
     }
 
     /// What this node, which leads them, knows of these partitions. Others are left out.
@@ -254,10 +244,7 @@ impl QueueManager {
                 is_throttled,
                 pending_commit: pending_commit(shard, group),
                 is_restoring: self.check_writable(*id).is_err(),
-                obstacle: served
-                    .as_ref()
-                    .and_then(|queue| queue.table.lock().obstacle())
-                    .filter(|found| self.has_level(found.level())),
+                obstacle: served.as_ref().and_then(|queue| queue.table.lock().obstacle()),
                 limiter_error,
                 sides: served.as_ref().and_then(|queue| queue.side_stats()),
                 is_polled: served.is_some_and(|queue| queue.is_polled()),

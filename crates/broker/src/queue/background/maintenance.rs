@@ -73,7 +73,6 @@ impl QueueManager {
     }
 
     fn maintain(self: &Arc<Self>, queue: &Arc<QueuePartition>) {
-        self.adopt_level(&queue.shard);
         if queue.take_clock_set_back() {
             let queue = Arc::clone(queue);
             self.background.spawn(async move { queue.adopt().await });
@@ -128,7 +127,7 @@ impl QueueManager {
                 // Inherited leases expire without a worker too.
                 if has_leases && self.local.current(placed.shard, &group).is_none() {
                     let (manager, shard, group) = (Arc::clone(self), placed.shard, group.clone());
-                    self.background.spawn(async move { manager.serve(shard, &group, false).await.is_ok() });
+                    self.background.spawn(async move { manager.serve(shard, &group).await.is_ok() });
                 }
 
                 if has_dead {

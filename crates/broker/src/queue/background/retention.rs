@@ -141,7 +141,7 @@ impl QueueManager {
         let group = letters_group()?;
         let start = read_queue(shard, &group, Queue::start);
         let Some(from) = start.filter(|start| *start < end) else { return Ok(()) };
-        let queue = self.queue_partition(shard.id(), &group, false).await?;
+        let queue = self.serve(shard.id(), &group).await?;
         if owning_queue(shard, &queue.place.topic).is_some() {
             // That queue decides which dead letters are kept.
             return queue.settle_all(vec![Settlement::Finish { from, to: end }]).await;
@@ -188,7 +188,7 @@ impl QueueManager {
             Some(replayed.map(expire).collect::<Vec<_>>()).filter(|all| !all.is_empty())
         });
         for (group, settlements) in replayed {
-            self.queue_partition(shard.id(), &group, false).await?.settle_all(settlements).await?;
+            self.serve(shard.id(), &group).await?.settle_all(settlements).await?;
         }
         let dead_below = |end: Offset| {
             let last =

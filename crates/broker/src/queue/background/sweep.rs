@@ -63,7 +63,7 @@ impl QueueManager {
         if group.as_str() == LETTERS_GROUP || self.check_writable(shard.id()).is_err() {
             return None;
         }
-        self.serve(shard.id(), group, false).await.ok().filter(|queue| queue.has_work() == Ok(true))
+        self.serve(shard.id(), group).await.ok().filter(|queue| queue.has_work() == Ok(true))
     }
 
     /// Does what the background task has not done yet, within a time limit, so that statistics include recent records.

@@ -1,27 +1,18 @@
 //! Proposes changes to a group's parked jobs, one command at a time, and applies their results to the table.
-//!
-//! Below feature level 17, the same command is applied to a [`Parking`] in the leader's memory, and its rows are written only
-//! to the leader's store. The jobs then stay open in the replicated state.
 
 use crate::queue::partition::backlog::InFlight;
 use crate::queue::partition::{QueuePartition, refused};
 use crate::queue::table::Table;
-use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
 use bytes::Bytes;
 use flotilla_machine::queue::parked::{Change, Fields, Index, Key, Park, Parking, Place};
 use flotilla_machine::queue::{Command, Outcome, Queue};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
-use flotilla_types::{JobWrite, Offset};
-use futures::future::{BoxFuture, FutureExt};
+use flotilla_types::Offset;
+use futures::future::FutureExt;
 use std::sync::Arc;
 
 impl QueuePartition {
-    /// Whether the partition replicates the group's parked jobs.
-    pub(in crate::queue) fn replicates_parking(&self) -> bool {
-        !self.limits_gaps() && self.is_tracked()
-    }
-
     /// A command without changes, which expects the present rows.
     pub(super) fn new_park(&self, table: &Table) -> Result<Park, Error> {
         let (first, closed_keys) =
@@ -47,39 +38,15 @@ impl QueuePartition {
     }
 
     pub(super) fn propose_park(&self, park: Park) {
-        let is_local = self.backlog.lock().local.is_some() || !self.replicates_parking();
-        let applied = if is_local { self.write_locally(&park) } else { self.replicate(park.clone()) };
-        self.backlog.lock().in_flight = Some(InFlight { park: Arc::new(park), applied: applied.shared() });
-    }
-
-    fn replicate(&self, park: Park) -> BoxFuture<'static, Result<(), Error>> {
-        let proposal = self.shard.propose(Entry::Queue(Command::Park(Box::new(park))), Bytes::new());
-        Box::pin(async move {
+        let proposal = self.shard.propose(Entry::Queue(Command::Park(Box::new(park.clone()))), Bytes::new());
+        let applied = async move {
             match proposal.await.map_err(refused)? {
                 Applied::Queue(outcome) if *outcome == Outcome::Parked => Ok(()),
                 _ => Err(Error::Moved),
             }
-        })
-    }
-
-    fn write_locally(&self, park: &Park) -> BoxFuture<'static, Result<(), Error>> {
-        let (mut backlog, mut writes) = (self.backlog.lock(), Vec::new());
-        let local = backlog.local.get_or_insert_with(|| {
-            let local = Parking::local(DeliveryId::of_group(&self.group));
-            writes.push(delete_all(&local));
-            local
-        });
-        let record_of = |offset| self.read_state(|state| state.record(offset).cloned()).ok().flatten();
-        writes.extend(local.apply_local(park, record_of));
-        let written = self.shard.write_local_jobs(writes);
-        Box::pin(async move { written.await.map_err(|error| Error::Unavailable(error.to_string())) })
-    }
-
-    /// Forgets the positions in the backlog, and deletes the rows that are not replicated.
-    pub(in crate::queue) fn reset_backlog(&self) {
-        if let Some(local) = self.backlog.lock().reset() {
-            drop(self.shard.write_local_jobs(vec![delete_all(&local)]));
-        }
+        };
+        self.backlog.lock().in_flight =
+            Some(InFlight { park: Arc::new(park), applied: applied.boxed().shared() });
     }
 
     /// Applies the result of the command in flight, if there is one, and does what it has left to do. Cancel safe.
@@ -107,7 +74,7 @@ impl QueuePartition {
     fn apply_park(&self, park: &Park) -> Result<bool, Error> {
         let (now, mut table) = (self.now(), self.table.lock());
         let mut backlog = self.backlog.lock();
-        let (is_local, mut is_complete) = (backlog.local.is_some(), true);
+        let mut is_complete = true;
         let is_open = |state: &Queue, offset| {
             !state.is_closed(offset) && state.record(offset).is_none_or(|record| record.dead.is_none())
         };
@@ -120,7 +87,7 @@ impl QueuePartition {
         for (change, is_open) in park.changes.iter().zip(open) {
             let offset = change.offset();
             match change {
-                Change::Park { .. } if is_open && !is_local => table.keep(offset, now),
+                Change::Park { .. } if is_open => table.keep(offset, now),
                 Change::Park { fields, place, .. } | Change::Move { fields, place, .. } => {
                     table.parked(offset, (fields, *place), now);
                     backlog.stale_keys.extend(table.key_of(fields));
@@ -181,9 +148,4 @@ fn timed_keys(offset: Offset, fields: &Fields, place: Place) -> impl Iterator<It
         Place::Dead => Some(Key::new(Index::Dead, 0, offset)),
     };
     by_place.into_iter().chain([Key::timed(Index::Ages, fields.due(), offset)])
-}
-
-fn delete_all(local: &Parking) -> JobWrite {
-    let (from, to) = Key::all(local.id(), local.id());
-    JobWrite::DeleteRange(from, to)
 }

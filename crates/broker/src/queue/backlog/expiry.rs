@@ -2,14 +2,14 @@
 
 use super::PAGE;
 use super::take::Admission;
+use crate::queue::partition::QueuePartition;
 use crate::queue::partition::backlog::Backlog;
 use crate::queue::partition::outbox::BATCH_MAX;
-use crate::queue::partition::{QueuePartition, configure};
 use crate::queue::table::Table;
 use crate::queue::types::error::Error;
 use flotilla_machine::queue::parked::{Index, Key};
-use flotilla_machine::queue::{Cause, Command, DEAD_MAX, End, Outcome, Queue, Settlement};
-use flotilla_types::{FeatureLevel, LogIndex, Offset};
+use flotilla_machine::queue::{Cause, DEAD_MAX, End, Settlement};
+use flotilla_types::{LogIndex, Offset};
 
 /// A settlement that dead-letters a record without a delivery.
 pub(in crate::queue) fn dead((offset, since): (Offset, LogIndex), cause: Cause) -> Settlement {
@@ -40,11 +40,11 @@ impl QueuePartition {
         if has_room && !has_more && self.with_parking(|parking| parking.totals().expired > 0)? {
             has_more = self.take_first(Index::Expired, PAGE, Admission::Always).await?;
         }
-        let (now, monotonic) = (self.now(), self.env.clock.monotonic());
-        let expired = self.table.lock().expired(now, monotonic);
+        let now = self.now();
+        let expired = self.table.lock().expired(now);
         let (buried, waiting) = expired.split_at(self.room_for_dead()?.min(expired.len()));
         for chunk in buried.chunks(BATCH_MAX) {
-            self.bury(chunk).await?;
+            self.settle_now(chunk.iter().map(|job| dead(*job, Cause::Expired)).collect()).await?;
         }
         let mut table = self.table.lock();
         waiting.iter().for_each(|(offset, _)| table.send_out(*offset));
@@ -74,26 +74,5 @@ impl QueuePartition {
         };
         self.take(jobs, admission, None, advance).await?;
         Ok(next.is_some_and(|next| next.time() <= now))
-    }
-
-    async fn bury(&self, expired: &[(Offset, LogIndex)]) -> Result<(), Error> {
-        // A settlement would advance the reach, and a new leader of an untracked group releases every record below it.
-        let has_command = self.env.core.has_level(FeatureLevel::QUEUE_CONTROL);
-        let reach = self.read_state(Queue::reach)?;
-        let (undelivered, others): (Vec<_>, Vec<_>) = expired
-            .iter()
-            .copied()
-            .partition(|(offset, since)| has_command && *offset >= reach && *since == LogIndex(0));
-        let settlements = |jobs: &[(Offset, LogIndex)]| {
-            jobs.iter().map(|job| dead(*job, Cause::Expired)).collect::<Vec<_>>()
-        };
-        if !undelivered.is_empty() {
-            let offsets = undelivered.iter().map(|(offset, _)| *offset).collect();
-            let command = Command::Expire { group: self.group.clone(), offsets, now: self.now() };
-            if let Outcome::Settled(results) = configure(&self.env.core, &self.shard, command).await? {
-                self.apply_results(&settlements(&undelivered), &results);
-            }
-        }
-        self.settle_now(settlements(&others)).await
     }
 }

@@ -27,13 +27,10 @@ impl QueuePartition {
         let (mut scans, mut steps, mut is_stuck) = (0, 0, false);
         let is_complete = loop {
             let (source, reads_ahead, is_held) = {
-                let (now, is_limited) = (self.now(), self.limits_gaps());
+                let now = self.now();
                 let has_blocked = self.with_parking(|parking| parking.totals().blocked > 0)?;
                 let mut table = self.table.lock();
-                self.read_state(|state| {
-                    table.skip_known(state, end);
-                    table.check_ranges(state, is_limited);
-                })?;
+                self.read_state(|state| table.skip_known(state, end))?;
                 let reads_ahead = table.reads_ahead();
                 let is_burst = reads_ahead && end.get().saturating_sub(table.cursor().get()) <= BURST_RECORDS;
                 // A backlog with few keys never has enough ready records, and the search for other keys must not delay them.
@@ -102,7 +99,6 @@ impl QueuePartition {
             Source::CountLines { priority, max } => self.count_lines(priority, max).await,
             Source::Turn { priority, tenant, lines } => self.take_turn(priority, tenant, lines).await,
             Source::Keys { keys, jobs } => self.take_keys(keys, jobs).await,
-            Source::InOrder(from) => self.take_in_order(from).await,
         }
     }
 

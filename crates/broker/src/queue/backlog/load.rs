@@ -44,14 +44,13 @@ impl QueuePartition {
         if is_loaded { Ok(()) } else { self.load().await }
     }
 
-    /// Whether the rows have changed without the table, or have to be replicated from now on.
+    /// Whether the rows have changed without the table.
     pub(super) fn has_stale_rows(&self) -> Result<bool, Error> {
-        let (is_loaded, version, is_local) = {
+        let (is_loaded, version) = {
             let backlog = self.backlog.lock();
-            (backlog.is_loaded, backlog.version, backlog.local.is_some())
+            (backlog.is_loaded, backlog.version)
         };
-        let has_changed = self.read_state(|state| state.parking().version())? != version;
-        Ok(is_loaded && (has_changed || (is_local && self.replicates_parking())))
+        Ok(is_loaded && self.with_parking(Parking::version)? != version)
     }
 
     /// Adds the replicated residents to a new table. That reads no record, unless the settings have changed.

@@ -47,7 +47,7 @@ impl QueuePartition {
 
     /// The changes that park the first of these jobs. Only records of cached batches are copied.
     fn with_copies(&self, jobs: &[Outgoing]) -> Result<Vec<Change>, Error> {
-        let may_copy = self.replicates_parking() && self.env.core.disk.state() == DiskState::Normal;
+        let may_copy = self.env.core.disk.state() == DiskState::Normal;
         let has_copy = |state: &Queue, job: &Outgoing| {
             state.residents().get(&job.offset).is_some_and(|of| of.copy.is_some())
         };
@@ -89,8 +89,7 @@ impl QueuePartition {
         let (from, to) =
             (self.backlog.lock().kept_to, Offset(table.cursor().get().saturating_sub(KEPT_BEHIND)));
         let reads_ahead = table.is_ranked() || table.policy().order_by_key;
-        (reads_ahead && table.fields_between((from, to)).next().is_some() && self.replicates_parking())
-            .then_some(to)
+        (reads_ahead && table.fields_between((from, to)).next().is_some()).then_some(to)
     }
 
     /// Replicates the fields of the records that the scan has left far behind.
@@ -124,7 +123,7 @@ impl QueuePartition {
     /// Whether `move_dead` has work.
     pub(super) fn has_dead_to_move(&self) -> Result<bool, Error> {
         let (open, parked) = self.read_state(|state| (state.dead_count(), state.parking().totals().dead))?;
-        Ok((parked > 0 && open < DEAD_MAX / 4) || (open > DEAD_MAX && self.replicates_parking()))
+        Ok((parked > 0 && open < DEAD_MAX / 4) || open > DEAD_MAX)
     }
 
     /// Parks half of the dead jobs if their dead letters cannot be stored, and takes them back once they can. Returns whether

@@ -44,9 +44,9 @@ struct Reads {
 impl QueuePartition {
     /// The pass in progress, or one that is worth starting.
     pub(super) fn next_relocation(&self) -> Result<Option<Relocation>, Error> {
-        let (running, copy_after, is_local) = {
+        let (running, copy_after) = {
             let backlog = self.backlog.lock();
-            (backlog.relocation, backlog.copy_after, backlog.local.is_some())
+            (backlog.relocation, backlog.copy_after)
         };
         let (has_jobs, has_voids) = self.read_state(|state| {
             // A replayed job is never parked.
@@ -56,7 +56,7 @@ impl QueuePartition {
                 !state.parking().voids().is_empty(),
             )
         })?;
-        if is_local || !has_jobs || has_voids || running.is_some() {
+        if !has_jobs || has_voids || running.is_some() {
             return Ok(running.filter(|_| !has_voids));
         }
         let routes = self.env.core.routes();

@@ -27,12 +27,9 @@ pub(in crate::queue) struct Rows {
 }
 
 impl QueuePartition {
-    /// Reads the counters and positions of the parked jobs, whether or not they are replicated.
+    /// Reads the counters and positions of the parked jobs.
     pub(in crate::queue) fn with_parking<T>(&self, read: impl FnOnce(&Parking) -> T) -> Result<T, Error> {
-        match &self.backlog.lock().local {
-            Some(local) => Ok(read(local)),
-            None => self.read_state(|state| read(state.parking())),
-        }
+        self.read_state(|state| read(state.parking()))
     }
 
     pub(in crate::queue) fn has_parked_jobs(&self) -> Result<bool, Error> {

@@ -11,11 +11,9 @@ use crate::queue::table::{Table, WINDOW};
 use crate::queue::types::batch::DecodedBatch;
 use crate::queue::types::error::Error;
 use crate::queue::types::excluded::Excluded;
-use crate::queue::types::run::{AHEAD_PIECES_MAX, Run};
-use flotilla_machine::queue::parked::Index;
+use crate::queue::types::run::Run;
 use flotilla_machine::queue::{Cause, Queue, Settlement};
 use flotilla_types::{Offset, TimestampMs};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The size of one read from the log, and its number of records.
@@ -34,12 +32,7 @@ impl QueuePartition {
     /// Reads up to `records` at the cursor into the table. With `is_needed`, the ready ones stay there. Returns whether it
     /// has made progress.
     pub(super) async fn scan(&self, cursor: Offset, records: usize, is_needed: bool) -> Result<bool, Error> {
-        let (from, pieces) = self.read_state(|state| (state.next_open(cursor), state.pieces()))?;
-        if self.limits_gaps() && !self.table.lock().may_scan(from, pieces) {
-            return Ok(false);
-        }
-        let Some(Read { mut jobs, end }) = self.read_log((cursor, Offset(u64::MAX)), records, true).await?
-        else {
+        let Some(Read { mut jobs, end }) = self.read_log((cursor, Offset(u64::MAX)), records).await? else {
             return Ok(false);
         };
         self.skip_duplicates(&mut jobs).await?;
@@ -83,11 +76,10 @@ impl QueuePartition {
     /// the first expires, and then parks them. Returns where it ended.
     async fn examine(&self, range: Run, is_repeated: bool) -> Result<Option<Offset>, Error> {
         let pieces = self.read_state(Queue::pieces)?;
-        let may_settle = !self.limits_gaps() || pieces < AHEAD_PIECES_MAX;
-        let Some(Read { jobs, end }) = self.read_log(range, READ_RECORDS, may_settle).await? else {
+        let Some(Read { jobs, end }) = self.read_log(range, READ_RECORDS).await? else {
             return Ok(None);
         };
-        let (now, parks_all) = (self.now(), pieces > GAPS_MAX && self.replicates_parking());
+        let (now, parks_all) = (self.now(), pieces > GAPS_MAX);
         let (special, plain): (Vec<Found>, Vec<Found>) = self.read_state(|state| {
             jobs.into_iter().partition(|Found { offset, fields, is_excluded }| match state.record(*offset) {
                 // It is still leased, and blocks its key.
@@ -111,12 +103,7 @@ impl QueuePartition {
     }
 
     /// Reads from the first open record of a range, and settles the undeliverable ones. `None` if that cannot be done now.
-    async fn read_log(
-        &self,
-        (position, to): Run,
-        records: usize,
-        may_settle: bool,
-    ) -> Result<Option<Read>, Error> {
+    async fn read_log(&self, (position, to): Run, records: usize) -> Result<Option<Read>, Error> {
         let (to, log_start) = (to.min(self.version().end), self.shard.progress().log_start);
         let from = self.read_state(|state| state.next_open(position.max(log_start)))?;
         if from >= to {
@@ -129,24 +116,11 @@ impl QueuePartition {
         }
         let deriver = self.deriver();
         let excluded = self.env.log.find_excluded(deriver.settings.clone(), from, &batches).await?;
-        let (mut jobs, undeliverable) = self.read_fields((from, end), &batches, &deriver, &excluded)?;
+        let (jobs, undeliverable) = self.read_fields((from, end), &batches, &deriver, &excluded)?;
         drop(batches);
-        if !may_settle && (!undeliverable.is_empty() || !excluded.runs.is_empty()) {
-            return Ok(None);
-        }
         // Once a position has passed them, they are not read again.
         self.skip_excluded(&excluded).await?;
         self.settle_now(undeliverable).await?;
-        let has_local_rows = self.backlog.lock().local.as_ref().is_some_and(|local| local.first().is_some());
-        if has_local_rows {
-            let parked = self.read_rows(move |rows| {
-                let mut parked = BTreeSet::new();
-                rows.scan_offsets((Index::Jobs, 0), (from, end), |offset, _| parked.insert(offset))
-                    .map(|()| parked)
-            });
-            let parked = parked.await?;
-            jobs.retain(|job| !parked.contains(&job.offset));
-        }
         Ok(Some(Read { jobs, end }))
     }
 

@@ -5,12 +5,11 @@
 
 use super::PAGE;
 use super::fields::Stored;
-use super::load::open_record;
 use crate::queue::partition::backlog::Backlog;
 use crate::queue::partition::{QueuePartition, in_cluster_time};
 use crate::queue::table::{Class, LineRead, Outgoing, Table};
 use crate::queue::types::error::Error;
-use flotilla_machine::queue::parked::{Change, Fields, Index, Job, Key, Parking, Place, VoidCause};
+use flotilla_machine::queue::parked::{Change, Fields, Index, Job, Key, Place, VoidCause};
 use flotilla_machine::queue::{Queue, Record};
 use flotilla_types::{Offset, TimestampMs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,9 +83,8 @@ impl QueuePartition {
             let (now, mut table) = (self.now(), self.table.lock());
             let (mut park, ahead) = (self.new_park(&table)?, self.log_time_ahead(now));
             let mut backlog = self.backlog.lock();
-            let is_local = backlog.local.is_some();
-            let records: Vec<Option<Record>> = self
-                .read_state(|state| jobs.iter().map(|job| waiting_record(state, job, is_local)).collect())?;
+            let records: Vec<Option<Record>> =
+                self.read_state(|state| jobs.iter().map(|job| waiting_record(state, job)).collect())?;
             advance(&mut table, &mut backlog);
             // After a rewind, the table may have a record from the log at the offset of an invalid job.
             let mut entered = BTreeSet::new();
@@ -272,32 +270,16 @@ impl QueuePartition {
         self.finish_command().await
     }
 
-    pub(super) async fn take_in_order(&self, from: Offset) -> Result<(), Error> {
-        let end = Offset(u64::MAX);
-        let (jobs, next) =
-            self.read_rows(move |rows| rows.page((from, end), PAGE, |job| job.place == Place::Ready)).await?;
-        self.take(jobs, Admission::Always, None, move |table, _| {
-            table.set_in_order_from(Some(next).filter(|next| *next < end));
-        })
-        .await
-    }
-
     /// The range whose parked jobs are no longer valid, if there is one.
-    pub(in crate::queue) fn first_void(&self) -> Result<Option<(Offset, Offset, Option<VoidCause>)>, Error> {
-        let local = self.backlog.lock().local.as_ref().map(Parking::first);
-        self.read_state(|state| match local {
-            Some(first) => {
-                first.filter(|first| *first < state.start()).map(|first| (first, state.start(), None))
-            }
-            None => state.parking().voids().first().map(|void| (void.from, void.to, Some(void.cause))),
-        })
+    pub(in crate::queue) fn first_void(&self) -> Result<Option<(Offset, Offset, VoidCause)>, Error> {
+        self.with_parking(|parking| parking.voids().first().map(|void| (void.from, void.to, void.cause)))
     }
 
     /// Deletes the next jobs that a seek or a trim has invalidated. Returns whether there were any to look for.
     pub(super) async fn sweep_void(&self) -> Result<bool, Error> {
         let Some((from, to, cause)) = self.first_void()? else { return Ok(false) };
         let (jobs, end) = self.read_rows(move |rows| rows.page((from, to), 2 * PAGE, |_| true)).await?;
-        let dropped = if cause == Some(VoidCause::Dropped) { jobs.len() as u64 } else { 0 };
+        let dropped = if cause == VoidCause::Dropped { jobs.len() as u64 } else { 0 };
         self.take(jobs, Admission::Always, Some(end), |_, _| ()).await?;
         self.env.core.count_dropped(&self.shard, &self.group, dropped);
         Ok(true)
@@ -331,10 +313,7 @@ impl QueuePartition {
 }
 
 /// The state with which a job enters the table, or `None` if it must not be delivered.
-fn waiting_record(state: &Queue, job: &Job, is_local: bool) -> Option<Record> {
-    if is_local {
-        return open_record(state, job.offset);
-    }
+fn waiting_record(state: &Queue, job: &Job) -> Option<Record> {
     let is_valid = state.parking().void_of(job.offset).is_none();
     is_valid.then(|| job.record(state.parking().shift()).unwrap_or_default())
 }

@@ -242,7 +242,7 @@ impl QueueManager {
             return self.scan_letters((&place, &shard), (&letters_group()?, false), list).await;
         };
         let mut page = self.scan_letters((&place, &shard), (&owner, true), list).await?;
-        let queue = self.queue_partition(id, &owner, false).await?;
+        let queue = self.serve(id, &owner).await?;
         let offsets = page.letters.iter().map(|letter| letter.stored_offset).collect();
         let unsettled = queue.unsettled_among(offsets).await?;
         page.letters.retain(|letter| unsettled.contains(&letter.stored_offset));

@@ -8,9 +8,10 @@ use crate::context::Context;
 use crate::core::of_queues;
 use crate::queue::QueueManager;
 use crate::queue::admin::jobs::{JobSelection, JobSelector};
+use crate::queue::partition::{configure, read_queue};
 use crate::queue::types::error::Error;
-use crate::queue::types::names::{LETTERS_GROUP, PARTITION};
-use flotilla_machine::queue::Queue;
+use crate::queue::types::names::{LETTERS_GROUP, PARTITION, letters_group};
+use flotilla_machine::queue::{Command, Queue};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Offset, TopicName};
 
@@ -36,6 +37,20 @@ pub(crate) fn letter_count(shard: &Shard, topic: &TopicName, end: Offset) -> Opt
 }
 
 impl QueueManager {
+    /// Creates the internal group in a partition that lacks it. It has no record in the controller, and is never changed.
+    pub(super) async fn create_letters_group(&self, shard: &Shard, topic: &TopicName) -> Result<(), Error> {
+        let group = letters_group()?;
+        if read_queue(shard, &group, |_| ()).is_some() {
+            return Ok(());
+        }
+        self.check_uncompacted(topic)?;
+        self.adopt_level(shard);
+        let (definition, now) = (Box::default(), self.clock.wall());
+        configure(&self.core, shard, Command::Define { group, definition, start: Offset(0), now })
+            .await
+            .map(drop)
+    }
+
     /// Marks dead letters as handled. Unlike a settlement, a cancellation also finds parked and leased jobs.
     #[crate::boxed]
     pub(super) async fn cancel_letters(

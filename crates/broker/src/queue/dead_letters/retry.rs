@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::forward::RequestError;
 use crate::queue::admin::jobs::{Due, JobSelection, JobSelector, JobState};
 use crate::queue::{Error, QueueManager};
-use flotilla_types::{Failure, FeatureLevel, GroupId, Offset, PartitionId, Reason, TopicName};
+use flotilla_types::{Failure, GroupId, Offset, PartitionId, Reason, TopicName};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +23,6 @@ impl QueueManager {
         topic: &TopicName,
         position: (PartitionId, Offset),
     ) -> Result<JobState, Error> {
-        self.require_level(FeatureLevel::V0_4).map_err(Error::remote)?;
         let refuse = |reason, why: &str| {
             let (partition, offset) = position;
             Err(Error::remote(Failure::new(

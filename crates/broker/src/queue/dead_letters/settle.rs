@@ -46,8 +46,9 @@ impl QueueManager {
             if let Some(owner) = owning_queue(&replica, &place.topic) {
                 return self.cancel_letters(owner, place.topic, offsets).await;
             }
+            self.create_letters_group(&replica, &place.topic).await?;
         }
-        let queue = self.queue_partition(shard, group, true).await?;
+        let queue = self.serve(shard, group).await?;
         let finish = |offset: &Offset| Settlement::Finish { from: *offset, to: offset.next() };
         queue.settle_all(offsets.iter().map(finish).collect()).await?;
         self.local.maintenance.notify_one();
@@ -63,7 +64,7 @@ impl QueueManager {
         offsets: &[Offset],
     ) -> Result<Vec<Offset>, Error> {
         self.check_writable(shard)?;
-        let queue = self.queue_partition(shard, group, false).await?;
+        let queue = self.serve(shard, group).await?;
         let _suspended = self.suspend_trims(shard);
         let reopen = |offset: &Offset| Settlement::Reopen { offset: *offset };
         let started = self.clock.monotonic();

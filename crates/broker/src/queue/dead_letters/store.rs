@@ -16,7 +16,7 @@ use crate::telemetry::metrics::CauseLabel;
 use flotilla_machine::queue::{Record, Settlement};
 use flotilla_types::topic::KeyHash;
 use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, correlation_of};
-use flotilla_types::{FeatureLevel, Offset, limits, record};
+use flotilla_types::{Offset, limits, record};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ impl QueueManager {
     async fn store_dead_letters(&self, (shard, group): &Key) {
         let mut backoff = BACKOFF_MIN;
         while !self.is_draining() {
-            let Ok(queue) = self.queue_partition(*shard, group, false).await else { return };
+            let Ok(queue) = self.serve(*shard, group).await else { return };
             if queue.is_read_only() {
                 return;
             }
@@ -95,8 +95,6 @@ impl QueueManager {
         // Creates the group that keeps retention by time from removing the letters.
         self.call(Finish { group: letters_group()?, shard, offsets: Vec::new() }).await?;
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
-        let max_bytes =
-            if self.has_level(FeatureLevel::V0_2) { limits::BODY_MAX_BYTES } else { limits::BATCH_MAX_BYTES };
         let partitions = self
             .routes()
             .topics
@@ -110,8 +108,9 @@ impl QueueManager {
             }
             let original = queue.original(*offset).await?;
             let source = queue.source(*offset, partitions);
-            let fits =
-                original.as_ref().is_none_or(|original| original.record.len() + HEADERS_BYTES <= max_bytes);
+            let fits = original
+                .as_ref()
+                .is_none_or(|original| original.record.len() + HEADERS_BYTES <= limits::BODY_MAX_BYTES);
             let record = match &withheld {
                 Some(why) => format::write_withheld(&source, state, why),
                 None => format::write(&source, state, original.as_ref(), policy.copy_value && fits),

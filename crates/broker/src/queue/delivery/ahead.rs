@@ -46,11 +46,8 @@ impl QueuePartition {
     /// The first offset of the next batch, if the worker would receive all of its records at once.
     fn next_delivery(&self, worker: &Worker, records: usize) -> Option<Offset> {
         let (now, end) = (self.now(), self.shard.progress().high_watermark);
-        let (is_open, is_empty) = self
-            .read_state(|state| {
-                (state.tracking().is_some() && state.paused_until(now).is_none(), state.start() >= end)
-            })
-            .ok()?;
+        let (is_open, is_empty) =
+            self.read_state(|state| (state.paused_until(now).is_none(), state.start() >= end)).ok()?;
         // An open transaction withholds the records after it.
         let is_next = is_open && self.version().end == end && self.is_current();
         (is_next && self.table.lock().would_deliver(worker.holder, (end, records), is_empty)).then_some(end)
@@ -70,7 +67,7 @@ impl QueuePartition {
         if self.is_over.load(Ordering::Acquire) {
             return;
         }
-        let (proposal, _) = self.submit(vec![Settlement::Lease { records, lease: Arc::clone(&lease) }]);
+        let proposal = self.submit(vec![Settlement::Lease { records, lease: Arc::clone(&lease) }]);
         drop(outbox);
         let (task, used) = oneshot::channel();
         *slot = Some(Ahead { lease: Arc::clone(&lease), unused, _task: task });

@@ -1,26 +1,16 @@
-//! Admits canary workers, and reports the outcomes of both sides. `table/split` assigns the records.
+//! Reports the outcomes of stable and canary workers. `table/split` assigns the records.
 
-use crate::forward::RequestError;
 use crate::queue::QueueManager;
 use crate::queue::partition::QueuePartition;
 use crate::queue::partition::outcomes::{OUTCOMES, SideStats};
 use crate::queue::table::Table;
-use crate::queue::types::error::Error;
 use crate::queue::types::request::Side;
 use crate::telemetry::metrics::CanaryLabels;
 use flotilla_machine::queue::{Refusal, Settled, Settlement};
-use flotilla_types::{FeatureLevel, GroupId, TimestampMs};
+use flotilla_types::{GroupId, TimestampMs};
 use std::collections::BTreeSet;
 
 impl QueueManager {
-    /// Refuses a canary worker while a node would treat it as a stable one.
-    pub(super) fn check_side(&self, side: Side) -> Result<(), Error> {
-        match side {
-            Side::Stable => Ok(()),
-            Side::Canary => self.require_level(FeatureLevel::ROLLOUT).map_err(Error::remote),
-        }
-    }
-
     /// Creates the metric series of the groups that have a canary, and removes those of the other `reported` groups.
     pub(in crate::queue) fn update_canary_series(&self, reported: &mut BTreeSet<GroupId>) {
         let queues =

@@ -19,7 +19,7 @@ declare_request! {
     leader: PartitionLeader = |request| PartitionLeader(request.shard),
     retry: |_| Retry::Never,
     handle: |FindCancelled { group, shard, offsets }, queues: &QueueManager| -> Vec<Offset> {
-        let queue = queues.queue_partition(shard, &group, false).await?;
+        let queue = queues.serve(shard, &group).await?;
         queue.read_state(|state| offsets.into_iter().filter(|offset| is_cancelled(state, *offset)).collect())
     }
 }

@@ -53,7 +53,7 @@ impl QueueManager {
         });
         let skip_all = async {
             for (group, ()) in groups {
-                let queue = self.serve(shard.id(), &group, false).await?;
+                let queue = self.serve(shard.id(), &group).await?;
                 while queue.advance().await? && (queue.examined_to() < end || queue.must_refile()?) {}
             }
             Ok::<(), Error>(())

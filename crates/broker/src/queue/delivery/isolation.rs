@@ -11,7 +11,7 @@ use crate::queue::QueueManager;
 use crate::queue::manager::suspensions::Suspension;
 use crate::queue::table::Holder;
 use crate::queue::types::request::is_default;
-use flotilla_types::{FeatureLevel, GroupId, ShardId, TimestampMs};
+use flotilla_types::{GroupId, ShardId, TimestampMs};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -60,9 +60,6 @@ impl QueueManager {
     /// A worker's load on all nodes.
     #[crate::boxed]
     pub(super) async fn worker_load(&self, request: GetLoad) -> Load {
-        if !self.has_level(FeatureLevel::V0_3) {
-            return Load::Idle;
-        }
         self.gather_all(self, TIMEOUT, request).await.partial().0.into_values().max().unwrap_or_default()
     }
 

@@ -11,7 +11,7 @@ use crate::queue::types::request::Outcome;
 use flotilla_machine::queue::parked::Place;
 use flotilla_machine::queue::{Fate, Refusal};
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, LogIndex, Offset};
+use flotilla_types::{LogIndex, Offset};
 use std::collections::BTreeSet;
 
 impl QueuePartition {
@@ -74,8 +74,7 @@ impl QueuePartition {
     /// Whether the replicated state shows that this delivery has finished its job.
     fn was_acknowledged(&self, id: &DeliveryId) -> bool {
         // The fates below the log start are removed.
-        self.has_level(FeatureLevel::V0_4)
-            && id.offset >= self.shard.progress().log_start
+        id.offset >= self.shard.progress().log_start
             && self.read_state(|state| state.was_acknowledged(id.offset, id.since)) == Ok(true)
     }
 }

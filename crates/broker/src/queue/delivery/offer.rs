@@ -57,7 +57,7 @@ declare_request! {
     leader: PartitionLeader = |request| PartitionLeader(request.shard),
     retry: |_| Retry::Safe,
     handle: |request, queues: &QueueManager| -> () {
-        let queue = queues.serve(request.shard, &request.group, false).await?;
+        let queue = queues.serve(request.shard, &request.group).await?;
         queue.confirm_led().await?;
         let settlements = request.settlements(&queue);
         queue.refund_permits(&settlements);
@@ -110,7 +110,7 @@ impl Offer {
 
     /// Proposes the leases, in the same log entries as the settlements of other workers, unless they were committed ahead.
     pub fn propose(&mut self, worker: &Worker) {
-        if self.unsent.is_empty() || !self.queue.is_tracked() {
+        if self.unsent.is_empty() {
             return;
         }
         self.holder = Some(worker.holder);

@@ -1,14 +1,13 @@
 //! Compares the next jobs of a worker's partitions, also across nodes. A partition delivers only the jobs that no other
 //! one outranks. This costs a request to each other leader per delivery, in groups with priorities.
 
-use crate::forward::{self, Component, Request, Wire, declare_request};
+use crate::forward::{Component, Request, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::QueuePartition;
 use crate::queue::table::Holder;
-use crate::queue::types::error::Error;
 use crate::queue::types::request::Side;
-use flotilla_types::{FeatureLevel, GroupId, NodeId, ShardId};
+use flotilla_types::{GroupId, NodeId, ShardId};
 use futures::future::join_all;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -102,10 +101,8 @@ impl QueueManager {
     ) -> Vec<R::Response> {
         let now = self.clock.monotonic();
         self.local.silent_nodes.lock().retain(|_, at| now.since(*at) < BACKOFF);
-        let may_query = |node: NodeId| {
-            node == self.info.id
-                || (self.has_level(FeatureLevel::V0_3) && !self.local.silent_nodes.lock().contains_key(&node))
-        };
+        let may_query =
+            |node: NodeId| node == self.info.id || !self.local.silent_nodes.lock().contains_key(&node);
         let (mut nodes, mut requests) = (Vec::new(), Vec::new());
         for (node, shards) in leaders.into_iter().filter(|(node, _)| may_query(*node)) {
             nodes.push(node);
@@ -115,7 +112,6 @@ impl QueueManager {
         for (node, response) in nodes.into_iter().zip(join_all(requests).await) {
             match response {
                 Ok(found) => responses.push(found),
-                Err(Error::Request(forward::Error::Unsupported(_))) => {}
                 Err(_) => _ = self.local.silent_nodes.lock().insert(node, now),
             }
         }
@@ -134,7 +130,7 @@ impl QueueManager {
         let mut found = Vec::new();
         for shard in shards {
             // The delivery reports the error of a partition.
-            if let Ok(queue) = self.queue_partition(shard, group, false).await
+            if let Ok(queue) = self.serve(shard, group).await
                 && holder.is_none_or(|holder| queue.table.lock().has_stream(holder))
                 && self
                     .has_ready(&queue, side, || queue.admit_poll(side) || queue.paused_until().is_none())

@@ -26,7 +26,7 @@ use crate::queue::types::request::{
 use crate::queue::types::worker::Worker;
 use crate::telemetry::metrics;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, FeatureLevel, GroupId, NodeId, Reason, ShardId, duration, limits};
+use flotilla_types::{Failure, GroupId, NodeId, Reason, ShardId, duration, limits};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -84,9 +84,7 @@ struct Unanswered<'a> {
 
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
-        if let Some(Take { group, shards, holder: Some(holder), .. }) = self.request.take()
-            && self.manager.has_level(FeatureLevel::V0_3)
-        {
+        if let Some(Take { group, shards, holder: Some(holder), .. }) = self.request.take() {
             let requests = shards.into_iter().map(|shard| ReleaseUnsent {
                 group: group.clone(),
                 shard,
@@ -110,7 +108,6 @@ impl QueueManager {
 
     async fn try_pull(self: &Arc<Self>, context: &Context, pull: &Pull) -> Result<Vec<Delivery>, Error> {
         check_group(&pull.group)?;
-        self.check_side(pull.side)?;
         checked_lease("lease_duration", pull.lease)?;
         let records = (pull.max_records as usize).clamp(1, RECORDS_MAX);
         let begun = self.clock.monotonic();

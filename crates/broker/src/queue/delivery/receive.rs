@@ -118,8 +118,6 @@ pub struct Receiver {
 impl QueueManager {
     pub async fn receive(self: &Arc<Self>, context: &Context, open: Open) -> Result<Receiver, Error> {
         check_group(&open.group)?;
-        self.require_id_levels(open.member.as_ref().map(MemberId::level))?;
-        self.check_side(open.options.side)?;
         let most = self.config.fetch_max_partitions as usize;
         if !(1..=most).contains(&open.partitions.len()) {
             return Err(Error::invalid("partitions", open.partitions.len(), format!("1 to {most}")));
@@ -132,7 +130,7 @@ impl QueueManager {
             let shard = located.shard.id();
             let (must_exist, filter) = (open.options.require_group, open.filter.as_ref());
             created_group |= self.ensure_filtered_group(shard, &open.group, must_exist, filter).await?;
-            let queue = self.queue_partition(shard, &open.group, false).await?;
+            let queue = self.serve(shard, &open.group).await?;
             if let Err(mismatch) = queue
                 .read_state(|state| check_requested(&open.group, state.settings(), filter))
                 .unwrap_or(Ok(()))

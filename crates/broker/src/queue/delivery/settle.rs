@@ -10,7 +10,6 @@ use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{Outcome, Settlement};
-use crate::queue::types::stack::remove_stacks;
 use crate::telemetry::metrics;
 use flotilla_machine::queue::parked::{Job, Place};
 use flotilla_machine::queue::{
@@ -18,9 +17,7 @@ use flotilla_machine::queue::{
 };
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{SpanKind, TraceContext};
-use flotilla_types::{
-    Failure, FeatureLevel, GroupId, Monotonic, Offset, Permission, Resource, ShardId, TransactionalId,
-};
+use flotilla_types::{Failure, GroupId, Monotonic, Offset, Permission, Resource, ShardId, TransactionalId};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,13 +53,10 @@ impl QueueManager {
         &self,
         caller: Option<&Context>,
         group: &GroupId,
-        mut settlements: Vec<Settlement>,
+        settlements: Vec<Settlement>,
     ) -> Result<Vec<Option<Failure>>, Error> {
         check_group(group)?;
         check_settlement_count(settlements.len())?;
-        if !self.has_level(FeatureLevel::V0_4) {
-            remove_stacks(&mut settlements);
-        }
         let mut answers: Vec<Option<Failure>> = vec![None; settlements.len()];
         let (by_shard, invalid) = group_by_shard(group, settlements);
         for (position, error) in invalid {
@@ -106,7 +100,7 @@ impl QueueManager {
         group: &GroupId,
         settlements: &[Named],
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        let queue = match self.queue_partition(shard, group, false).await {
+        let queue = match self.serve(shard, group).await {
             Ok(queue) => queue,
             // Without the group there is no hand-out of it.
             Err(Error::Rules(refusal)) if matches!(*refusal, Refusal::UnknownGroup(_)) => {
@@ -121,8 +115,8 @@ impl QueueManager {
         let prepared: Vec<_> = settlements.iter().map(|(id, said)| queue.prepare(id, said)).collect();
         let traces: Vec<_> = settlements.iter().map(|(id, _)| queue.trace_of(id)).collect();
         let unprocessed = prepared.iter().zip(settlements).filter(|(_, (_, said))| said.is_unprocessed());
-        queue.refund_permits(unprocessed.filter_map(|(prepared, _)| prepared.as_ref().ok()?.as_ref()));
-        let decisions = prepared.iter().filter_map(|one| one.as_ref().ok()?.clone()).collect();
+        queue.refund_permits(unprocessed.filter_map(|(prepared, _)| prepared.as_ref().ok()));
+        let decisions = prepared.iter().flatten().cloned().collect();
         let mut decided = queue.settle(decisions).await.into_iter();
         let is_repeatable = settlements.iter().all(|(_, said)| said.outcome == Outcome::Extend);
         let has_moved = |result: &Result<_, Error>| {
@@ -134,8 +128,8 @@ impl QueueManager {
         if decided.len() > 0 && decided.as_slice().iter().all(has_moved) {
             return Err(Error::Moved);
         }
-        // Refusals that precede a proposal are decided in memory, and so are extensions below feature level 16.
-        let is_all_replicated = prepared.iter().all(|one| matches!(one, Ok(Some(_))));
+        // Refusals that precede a proposal are decided in memory.
+        let is_all_replicated = prepared.iter().all(Result::is_ok);
         let confirmed = if is_all_replicated { Ok(()) } else { queue.confirm_led().await };
         if decided.len() == 0 {
             // Nothing was written, so the caller can retry all of it at the new leader.
@@ -146,8 +140,7 @@ impl QueueManager {
         for ((prepared, (id, said)), trace) in prepared.into_iter().zip(settlements).zip(traces) {
             answers.push(match prepared {
                 Err(error) => confirmed.clone().and(Err(error)),
-                Ok(None) => confirmed.clone(),
-                Ok(Some(_)) => {
+                Ok(_) => {
                     let no_answer = || Err(Error::outcome_unknown("no response was received"));
                     let settled = decided.next().unwrap_or_else(no_answer);
                     if said.outcome != Outcome::Extend {
@@ -191,8 +184,8 @@ impl Outcome {
 }
 
 impl QueuePartition {
-    /// What the partition has to decide; `None` where the leader's memory was enough.
-    pub(super) fn prepare(&self, id: &DeliveryId, said: &Settlement) -> Result<Option<Decision>, Error> {
+    /// What the partition has to decide.
+    pub(super) fn prepare(&self, id: &DeliveryId, said: &Settlement) -> Result<Decision, Error> {
         let DeliveryId { offset, since, incarnation, .. } = *id;
         if incarnation != self.incarnation() {
             return Err(Refusal::Stale { offset }.into());
@@ -223,7 +216,7 @@ impl QueuePartition {
                 delivered_at: Some(self.delivered_at(id)),
             },
         };
-        Ok(Some(Decision::End { offset, since, how }))
+        Ok(Decision::End { offset, since, how })
     }
 
     /// The partition refuses a settlement for a parked job as if the job were settled. It is stale, or dead.

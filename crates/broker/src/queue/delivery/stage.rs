@@ -71,7 +71,7 @@ impl QueueManager {
         shard: ShardId,
         batch: &[Named],
     ) -> Result<Results, Error> {
-        let queue = self.queue_partition(shard, group, false).await?;
+        let queue = self.serve(shard, group).await?;
         let started = self.clock.monotonic();
         queue.take_acknowledged(batch).await?;
         let prepared: Vec<_> = batch.iter().map(|named| queue.prepare_staged(named)).collect();
@@ -139,7 +139,7 @@ impl QueuePartition {
         let on_commit = match known.ok().flatten() {
             Some(how) if requested_outcome(&how) == Some(settlement.outcome) => how,
             _ => match self.prepare(id, settlement)? {
-                Some(Decision::End { how, .. }) => how,
+                Decision::End { how, .. } => how,
                 _ => return Err(Error::unexpected("a settlement")),
             },
         };

@@ -20,13 +20,10 @@ use crate::queue::QueueManager;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{Outcome, Settlement};
-use crate::queue::types::stack::remove_stacks;
 use crate::telemetry::metrics;
 use crate::transactions::settlements::{ConfirmSettlements, RegisterSettlements};
 use flotilla_types::error::Describe;
-use flotilla_types::{
-    Action, Failure, FeatureLevel, GroupId, PartitionId, Permission, Reason, Resource, ShardId, TopicId,
-};
+use flotilla_types::{Action, Failure, GroupId, PartitionId, Permission, Reason, Resource, ShardId, TopicId};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::Xxh3;
@@ -57,17 +54,13 @@ impl QueueManager {
         context: &Context,
         holder: &Holder,
         group: &GroupId,
-        mut settlements: Vec<Settlement>,
+        settlements: Vec<Settlement>,
     ) -> Result<Vec<Option<Failure>>, Error> {
         check_group(group)?;
         check_settlement_count(settlements.len())?;
-        if !self.has_level(FeatureLevel::V0_4) {
-            remove_stacks(&mut settlements);
-        }
         let (count, digest) = (settlements.len() as u32, digest(&settlements));
         let by_shard = split(group, settlements)?;
         let partitions = self.authorized_partitions(context, &by_shard)?;
-        self.require_level(FeatureLevel::SETTLEMENTS).map_err(Error::remote)?;
         if count == 0 {
             return Ok(Vec::new());
         }

@@ -5,7 +5,7 @@ use crate::core::of_queues;
 use crate::queue::QueueManager;
 use crate::queue::log::LogReader;
 use crate::queue::types::error::Error;
-use crate::queue::types::run::{AHEAD_PIECES_MAX, Run};
+use crate::queue::types::run::Run;
 use flotilla_machine::partitions::Fate;
 use flotilla_machine::queue::Settlement;
 use flotilla_raft::Shard;
@@ -36,13 +36,12 @@ impl QueueManager {
         let runs = self.log.find_aborted(shard, (start, end), usize::MAX).await.runs;
         let by_group = of_queues(shard, |queue| {
             let open = runs.iter().copied().filter(|(from, to)| queue.next_open(*from) < *to);
-            let allowed = open.take(AHEAD_PIECES_MAX.saturating_sub(queue.pieces()));
             let settlements: Vec<Settlement> =
-                allowed.map(|(from, to)| Settlement::Finish { from, to }).collect();
+                open.map(|(from, to)| Settlement::Finish { from, to }).collect();
             (!settlements.is_empty()).then_some(settlements)
         });
         for (group, settlements) in by_group {
-            let queue = self.serve(shard.id(), &group, false).await?;
+            let queue = self.serve(shard.id(), &group).await?;
             for chunk in settlements.chunks(SETTLEMENTS_MAX) {
                 queue.settle_all(chunk.to_vec()).await?;
             }

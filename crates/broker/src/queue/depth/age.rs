@@ -8,7 +8,7 @@ use crate::queue::partition::{QueuePartition, read_queue};
 use crate::queue::types::error::Error;
 use crate::queue::types::run::Run;
 use flotilla_machine::queue::Queue;
-use flotilla_machine::queue::parked::{Index, Key, Parking};
+use flotilla_machine::queue::parked::{Index, Key};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Offset, TimestampMs};
 use std::time::Duration;
@@ -55,21 +55,15 @@ fn first_unkept(queue: &Queue) -> Offset {
 }
 
 impl QueuePartition {
-    /// The first open record whose fields the table lacks, and that is not parked on this node.
+    /// The first open record whose fields the table lacks.
     fn first_unknown(&self) -> Result<Offset, Error> {
         let table = self.table.lock();
-        let first_local = self.backlog.lock().local.as_ref().and_then(Parking::first);
         self.read_state(|state| {
             let mut offset = state.next_open(Offset(0));
-            loop {
-                if first_local.is_some_and(|first| first <= offset) && offset < table.cursor() {
-                    offset = state.next_open(table.cursor());
-                } else if table.fields(offset).is_some() || state.residents().contains_key(&offset) {
-                    offset = state.next_open(offset.next());
-                } else {
-                    return offset;
-                }
+            while table.fields(offset).is_some() || state.residents().contains_key(&offset) {
+                offset = state.next_open(offset.next());
             }
+            offset
         })
     }
 

@@ -5,28 +5,14 @@ use super::{Key, QueueManager};
 use crate::context::Context;
 use crate::queue::partition::{Environment, QueuePartition, read_queue};
 use crate::queue::types::error::Error;
-use crate::queue::types::names::LETTERS_GROUP;
 use flotilla_filter::Filter;
 use flotilla_machine::queue::{Definition, Refusal, Setting, Settings};
-use flotilla_types::{FeatureLevel, GroupId, ShardId, TopicId};
+use flotilla_types::{GroupId, ShardId, TopicId};
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 impl QueueManager {
-    /// Returns the state of a group in a partition that this node leads, and starts serving it if necessary. With
-    /// `create`, a missing group is created.
-    pub(in crate::queue) async fn queue_partition(
-        &self,
-        shard: ShardId,
-        group: &GroupId,
-        create: bool,
-    ) -> Result<Arc<QueuePartition>, Error> {
-        let queue = self.serve(shard, group, create).await?;
-        queue.start_grace();
-        Ok(queue)
-    }
-
-    /// Like `queue_partition`, for a pull. With `must_exist`, it adds the partition to a group, but creates no group.
+    /// Like `serve`, for a pull, which creates a missing group. With `must_exist`, it only adds the partition to a group.
     pub(in crate::queue) async fn pulled_partition(
         &self,
         shard: ShardId,
@@ -34,28 +20,25 @@ impl QueueManager {
         must_exist: bool,
     ) -> Result<Arc<QueuePartition>, Error> {
         if let Some(queue) = self.local.current(shard, group) {
-            queue.start_grace();
             return Ok(queue);
         }
         Box::pin(self.ensure_group(shard, group, must_exist)).await?;
-        self.queue_partition(shard, group, false).await
+        self.serve(shard, group).await
     }
 
-    /// Like `queue_partition`, for background work: it does not use up the workers' grace period.
+    /// Returns the state of a group in a partition that this node leads, and starts serving it if necessary.
     pub(in crate::queue) async fn serve(
         &self,
         shard: ShardId,
         group: &GroupId,
-        create: bool,
     ) -> Result<Arc<QueuePartition>, Error> {
         let key = (shard, group.clone());
         if let Some(found) = self.local.find(&key).filter(|found| found.is_current()) {
             return Ok(found);
         }
         let (place, led) = self.led_place(shard)?;
-        if create {
-            self.ensure_group(shard, group, false).await?;
-        }
+        // It takes a sync lock, and must not delay the takeover of other partitions.
+        self.migrate_group(&led, group).await?;
         let _takeover = self.local.takeover_lock.lock().await;
         if let Some(found) = self.local.find(&key) {
             if found.is_current() {
@@ -94,9 +77,6 @@ impl QueueManager {
         let (place, led) = self.led_place(shard)?;
         if read_queue(&led, group, |_| ()).is_some() {
             return Ok(false);
-        }
-        if group.as_str() == LETTERS_GROUP || !self.has_level(FeatureLevel::V0_3) {
-            return self.create_unregistered(shard, group, must_exist, filter).await;
         }
         let settings =
             Settings::default().with(&[Setting::Filter(filter.map(|filter| filter.as_str().to_owned()))]);

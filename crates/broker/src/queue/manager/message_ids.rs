@@ -53,7 +53,7 @@ impl QueueManager {
     async fn find_ids_here(&self, request: FindMessageIds) -> Result<Vec<Option<Offset>>, Error> {
         let (_, shard) = self.led_place(request.shard)?;
         // Unlike a read barrier, an entry also waits for a first attempt that is not committed yet.
-        self.outcome(&shard, Command::AdoptLevel(FeatureLevel::V0_4)).await?;
+        self.outcome(&shard, Command::AdoptLevel(FeatureLevel::OLDEST)).await?;
         let now = self.clock.wall();
         Ok(shard.read(|state| {
             let find = |id: &String| {

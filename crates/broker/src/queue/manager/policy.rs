@@ -2,9 +2,9 @@
 
 use super::routing::PartitionLeader;
 use crate::forward::{Component, Retry, Wire, declare_request};
-use crate::queue::QueueManager;
 use crate::queue::partition::read_queue;
 use crate::queue::types::error::Error;
+use crate::queue::{PartitionStats, QueueManager};
 use flotilla_machine::queue::{Backoff, Definition, Policy, Queue, Setting, Settings};
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, Reason, ShardId, TimestampMs, TopicName};
@@ -23,16 +23,15 @@ pub(crate) struct PolicyDto {
     jitter: f64,
     dead_letter_topic: Option<TopicName>,
     copy_value: bool,
-    /// The end of the group's pause, which a partition inherits if it does not have the group yet.
+    /// The end of the group's pause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<TimestampMs>,
-    /// The group's settings, which are inherited in the same way.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<Setting>,
 }
 
 impl PolicyDto {
-    pub(in crate::queue) fn of(queue: &Queue, now: TimestampMs) -> Self {
+    fn of(queue: &Queue, now: TimestampMs) -> Self {
         Self { paused_until: queue.paused_until(now), ..Self::from(&queue.definition()) }
     }
 
@@ -109,12 +108,23 @@ impl QueueManager {
         Ok(self.definition_of(group, shard).await?.map(|definition| definition.policy))
     }
 
-    /// Like `policy_of`, with the group's settings.
-    pub(super) async fn definition_of(
+    /// The copy in the first of these partitions that has the group.
+    pub(crate) async fn definition_among(
         &self,
         group: &GroupId,
-        shard: ShardId,
+        partitions: &[PartitionStats],
     ) -> Result<Option<Definition>, Error> {
+        match partitions
+            .iter()
+            .find_map(|stats| stats.summary.as_ref().ok().filter(|summary| summary.is_there))
+        {
+            Some(summary) => self.definition_of(group, summary.shard).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Like `policy_of`, with the group's settings.
+    async fn definition_of(&self, group: &GroupId, shard: ShardId) -> Result<Option<Definition>, Error> {
         match self.call(GetPolicy { group: group.clone(), shard }).await {
             Ok(found) => Ok(found.map(Definition::from)),
             Err(error) if error.describe().reason == Reason::NotFound => Ok(None),

@@ -91,9 +91,7 @@ impl QueueManager {
     /// A group's record, including every acknowledged change. For a group without one, it is built from the partitions.
     #[crate::boxed]
     pub(in crate::queue) async fn current_record(&self, group: &GroupId) -> Result<GroupRecord, Error> {
-        if self.has_level(FeatureLevel::V0_3) {
-            self.freshen().await?;
-        }
+        self.freshen().await?;
         match self.queue_record(group) {
             GroupRecord { revision: LogIndex(0), .. } => self.survey_group(group).await,
             record => Ok(record),
@@ -180,13 +178,11 @@ impl QueueManager {
                 self.destination(source, group, &record.definition.policy).await?;
             }
             attempted = Some(record.clone());
-            if !self.has_level(FeatureLevel::V0_3) {
-                let policy = edit.policy.as_ref().map(|_| record.definition.policy.clone());
-                self.edit_partitions(group, &Edit { policy, ..edit.clone() }, &record, is_new).await?;
-            } else if record.detaching.iter().any(|topic| record.topics.contains_key(topic)) {
+            if record.detaching.iter().any(|topic| record.topics.contains_key(topic)) {
                 self.finish_detach(group).await?;
                 continue;
-            } else if !self.store_reviewed(group, &record, bases).await? {
+            }
+            if !self.store_reviewed(group, &record, bases).await? {
                 continue;
             }
             return Ok(Some(Edited { record, is_new }));
@@ -209,11 +205,7 @@ impl QueueManager {
         edit: &Edit,
         record: &mut GroupRecord,
     ) -> Result<(), Error> {
-        let levels = edit
-            .changes
-            .iter()
-            .map(Setting::level)
-            .chain(edit.sets_pause.then_some(FeatureLevel::QUEUE_CONTROL));
+        let levels = edit.changes.iter().map(Setting::level);
         levels.max().map_or(Ok(()), |level| self.require_level(level)).map_err(Error::remote)?;
         for topic in &edit.topics {
             let id = self.topic_route(topic)?.id;
@@ -271,9 +263,6 @@ impl QueueManager {
         group: &GroupId,
         topics: BTreeSet<TopicName>,
     ) -> Result<(), Error> {
-        if !self.has_level(FeatureLevel::V0_3) {
-            return self.delete_in_partitions(group, topics).await;
-        }
         loop {
             let (mut record, routes) = (self.current_record(group).await?, self.routes());
             for topic in topics.iter().filter_map(|name| routes.topics.get(name)) {

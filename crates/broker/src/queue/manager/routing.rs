@@ -104,7 +104,7 @@ impl QueueManager {
     }
 
     /// The last known leader of a partition.
-    pub(super) fn leader_of(&self, id: ShardId) -> Result<Option<NodeId>, Error> {
+    fn leader_of(&self, id: ShardId) -> Result<Option<NodeId>, Error> {
         if self.led(id).is_some() {
             return Ok(Some(self.info.id));
         }

@@ -20,7 +20,7 @@ use crate::queue::partition::{configure, read_queue};
 use crate::queue::types::error::Error;
 use flotilla_machine::queue::{Command, Definition, Queue};
 use flotilla_raft::Shard;
-use flotilla_types::{FeatureLevel, GroupId, Offset, ShardId, TopicId};
+use flotilla_types::{GroupId, Offset, ShardId, TopicId};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 
@@ -42,9 +42,6 @@ impl QueueManager {
         group: &GroupId,
         topics: Vec<TopicId>,
     ) -> Result<(), Error> {
-        if !self.has_level(FeatureLevel::V0_3) {
-            return Ok(());
-        }
         let shards = self.shards_of(self.topic_names(topics).into_iter())?;
         self.call_all(&shards, |shard| SyncGroup { group: group.clone(), shard }).await.map_err(|error| {
             match error {
@@ -61,7 +58,7 @@ impl QueueManager {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             let mut outdated = Vec::new();
-            for topic in self.routes().topics.values().filter(|_| self.has_level(FeatureLevel::V0_3)) {
+            for topic in self.routes().topics.values() {
                 let expected = self.expected_groups(topic.id);
                 let led = topic.partitions.iter().filter_map(|placed| self.led(placed.shard));
                 outdated.extend(
@@ -85,7 +82,7 @@ impl QueueManager {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             let version = Some(self.version());
-            if self.controller().is_err() || !self.has_level(FeatureLevel::V0_3) || completed == version {
+            if self.controller().is_err() || completed == version {
                 continue;
             }
             let detaching = self.read_controller(|state| {
@@ -121,8 +118,9 @@ impl QueueManager {
     pub(in crate::queue) async fn sync_group(&self, id: ShardId, group: &GroupId) -> Result<(), Error> {
         // An outdated replica of the controller would revert a change.
         self.freshen().await?;
-        let locks = &self.local.sync_locks;
-        let syncing = locks[id.get() as usize % locks.len()].lock().await;
+        // The definition below would hide that the group has yet to be migrated.
+        self.migrate_group(&self.led_place(id)?.1, group).await?;
+        let syncing = self.local.sync_lock(id).lock().await;
         let record = self.queue_record(group);
         let (place, shard) = self.confirmed_place(id).await?;
         if record.detaching.contains(&place.topic_id) {
@@ -134,7 +132,6 @@ impl QueueManager {
             return self.register(group, place.topic_id, &copy).await;
         };
         let is_current = read_queue(&shard, group, |queue| has_definition(queue, &record.definition));
-        let is_migrated = read_queue(&shard, group, |queue| queue.tracking().is_none()) == Some(true);
         if is_current != Some(true) {
             let start = match start_after.filter(|_| is_current.is_none()) {
                 Some(time) => self.start_offset(&shard, group, time).await?,
@@ -147,14 +144,11 @@ impl QueueManager {
                 .await?;
         }
         drop(syncing);
-        if let Some(queue) = self.local.current(id, group).filter(|_| is_migrated) {
-            queue.replicate_leases().await;
-        }
         self.adopt_definition(id, group).await
     }
 
     /// Also waits for a delivery that started under the previous definition.
-    pub(super) async fn adopt_definition(&self, shard: ShardId, group: &GroupId) -> Result<(), Error> {
+    async fn adopt_definition(&self, shard: ShardId, group: &GroupId) -> Result<(), Error> {
         if let Some(queue) = self.local.current(shard, group) {
             let _delivering = queue.delivery_lock.lock().await;
             if queue.has_stale_settings() {
@@ -190,7 +184,7 @@ impl QueueManager {
         expected
     }
 
-    pub(super) async fn delete_queue_here(&self, id: ShardId, group: GroupId) -> Result<(), Error> {
+    async fn delete_queue_here(&self, id: ShardId, group: GroupId) -> Result<(), Error> {
         let (_, shard) = self.led_place(id)?;
         let command = Command::Delete { group: group.clone(), now: self.clock.wall() };
         configure(&self.core, &shard, command).await?;

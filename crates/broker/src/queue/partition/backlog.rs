@@ -2,7 +2,7 @@
 
 use crate::queue::types::error::Error;
 use crate::queue::types::run::Run;
-use flotilla_machine::queue::parked::{Index, Key, Park, Parking};
+use flotilla_machine::queue::parked::{Index, Key, Park};
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use futures::future::{BoxFuture, Shared};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +19,6 @@ pub(in crate::queue) struct Backlog {
     pub layout: u32,
     /// The replicated `Parking::version` that the table reflects.
     pub version: LogIndex,
-    /// Below feature level 17, the jobs that are parked in this node's store alone.
-    pub local: Option<Parking>,
     pub in_flight: Option<InFlight>,
     /// The number of commands that have been applied.
     pub commands: u64,
@@ -72,10 +70,9 @@ pub(in crate::queue) struct Relocation {
 }
 
 impl Backlog {
-    /// Forgets all positions. Returns the local rows, which the caller deletes.
-    pub fn reset(&mut self) -> Option<Parking> {
-        let new = Self { in_flight: self.in_flight.take(), commands: self.commands + 1, ..Self::default() };
-        std::mem::replace(self, new).local
+    /// Forgets all positions.
+    pub fn reset(&mut self) {
+        *self = Self { in_flight: self.in_flight.take(), commands: self.commands + 1, ..Self::default() };
     }
 
     pub fn floor(&self, index: Index) -> Key {

@@ -9,11 +9,9 @@
 //! committed in the round of its job (`delivery/ahead`).
 //!
 //! The commit is refused outside its leader's term. A later leader converts the end of a lease with its own clock and
-//! twice `max_clock_skew`, limits it to the lease's duration, and adds `reconnect_grace`. Below feature level 16, only the *reach*
-//! is replicated, an upper bound on the delivered offsets. A new leader then releases the records below it that no worker
-//! claims within that grace.
+//! twice `max_clock_skew`, limits it to the lease's duration, and adds `reconnect_grace`.
 
-use super::outbox::{SettleResult, received};
+use super::outbox::received;
 use super::{MAINTENANCE_INTERVAL, QueuePartition};
 use crate::queue::table::{Holder, Lease, NO_STREAM};
 use crate::queue::types::delivery_id::DeliveryId;
@@ -24,11 +22,10 @@ use bytes::Bytes;
 use flotilla_machine::queue::{
     End, LEASE_EXPIRED, LEASE_MAX_MS, LEASE_MIN_MS, Lease as StoredLease, Record, Refusal, Settlement,
 };
-use flotilla_types::{FeatureLevel, LogIndex, Monotonic, Mutant, Offset, TimestampMs, planted};
+use flotilla_types::{LogIndex, Monotonic, Mutant, Offset, TimestampMs, planted};
 use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// The stored length of a worker's name.
 const NAME_MAX_CHARS: usize = 128;
@@ -49,7 +46,7 @@ impl QueuePartition {
             until,
             duration_ms: until.abs_diff(delivered_at),
             is_unconfirmed: confirm_start || worker.is_share_consumer,
-            sequence: if self.has_level(FeatureLevel::V0_4) { worker.sequence } else { 0 },
+            sequence: worker.sequence,
         })
     }
 
@@ -70,7 +67,7 @@ impl QueuePartition {
     pub(in crate::queue) fn inherit_leases(&self, skew: Duration) -> Result<(), Error> {
         let (now, monotonic) =
             (self.now().saturating_sub_unsigned(2 * skew.as_millis() as u64), self.env.clock.monotonic());
-        let mut table = self.table.lock();
+        let (grace, mut table) = (self.env.core.config.queues.reconnect_grace, self.table.lock());
         self.read_state(|state| {
             for (offset, stored) in state.leases(state.start()).filter(|_| !planted(Mutant::LeasesForgotten))
             {
@@ -79,8 +76,7 @@ impl QueuePartition {
                 let left = if is_void { 0 } else { stored.until.saturating_sub(now).max(0).unsigned_abs() };
                 let lease = Lease {
                     holder: stored.holder,
-                    until: monotonic
-                        .plus(Duration::from_millis(left.min(stored.duration_ms)) + self.env.grace()),
+                    until: monotonic.plus(Duration::from_millis(left.min(stored.duration_ms)) + grace),
                     delivered_at: stored.delivered_at,
                     is_unconfirmed: stored.is_unconfirmed || is_void,
                     side: None,
@@ -95,39 +91,27 @@ impl QueuePartition {
         })
     }
 
-    /// Replicates the leases that were granted before feature level 16.
-    pub(in crate::queue) async fn replicate_leases(self: &Arc<Self>) {
-        let _delivering = self.delivery_lock.lock().await;
-        let leased = self.table.lock().leased().collect();
-        join_all(self.enqueue_grants(leased, 0)).await;
-    }
-
     /// Stores the sequence of the stream that has taken over these leases, so that later leaders know it.
     pub(in crate::queue) async fn store_sequence(
         self: &Arc<Self>,
         kept: Vec<Offset>,
         sequence: u64,
     ) -> Result<(), Error> {
-        if sequence == 0 || !self.has_level(FeatureLevel::V0_4) {
+        if sequence == 0 {
             return Ok(());
         }
-        // A refusal means that the delivery has ended.
-        let results = join_all(self.enqueue_grants(kept, sequence)).await.into_iter().map(received);
-        results.filter_map(Result::err).find(|error| !matches!(error, Error::Rules(_))).map_or(Ok(()), Err)
-    }
-
-    fn enqueue_grants(
-        self: &Arc<Self>,
-        leased: Vec<Offset>,
-        sequence: u64,
-    ) -> Vec<oneshot::Receiver<SettleResult>> {
-        // The lock orders them before any later extension.
-        let (now, table) = (self.env.clock.monotonic(), self.table.lock());
-        let grant = |offset| {
-            let (lease, since) = table.lease(offset)?;
-            self.grant((offset, since), lease, lease.until.since(now), sequence).ok()?
+        let responses = {
+            // The lock orders them before any later extension.
+            let (now, table) = (self.env.clock.monotonic(), self.table.lock());
+            let grant = |offset| {
+                let (lease, since) = table.lease(offset)?;
+                self.grant((offset, since), lease, lease.until.since(now), sequence).ok()
+            };
+            self.enqueue(kept.into_iter().filter_map(grant).collect())
         };
-        self.enqueue(leased.into_iter().filter_map(grant).collect())
+        // A refusal means that the delivery has ended.
+        let results = join_all(responses).await.into_iter().map(received);
+        results.filter_map(Result::err).find(|error| !matches!(error, Error::Rules(_))).map_or(Ok(()), Err)
     }
 
     /// Whether a worker has opened a stream with a higher sequence, here or with an earlier leader that gave it jobs.
@@ -158,42 +142,32 @@ impl QueuePartition {
         &self,
         id: &DeliveryId,
         duration: Option<Duration>,
-    ) -> Result<Option<Settlement>, Error> {
+    ) -> Result<Settlement, Error> {
         let by_policy = Duration::from_millis(self.table.lock().policy().lease_ms);
         let duration = checked_lease("settlement.delay", duration)?.unwrap_or(by_policy);
-        let (now, until) = (self.now(), self.env.clock.monotonic().plus(duration));
+        let until = self.env.clock.monotonic().plus(duration);
         let DeliveryId { offset, since, .. } = *id;
         self.wake_for(duration);
-        let claimed = Lease {
-            holder: NO_STREAM,
-            until,
-            delivered_at: now,
-            is_unconfirmed: false,
-            side: None,
-            is_inherited: true,
-        };
-        let is_extended = self.table.lock().extend(offset, since, until);
-        if !is_extended && !self.restore((offset, since), claimed)? {
+        let extended = self.table.lock().extend(offset, since, until);
+        let Some(lease) = extended else {
             let is_settled = self.read_state(|queue| queue.is_closed(offset))?;
             return Err(
                 if is_settled { Refusal::Settled { offset } } else { Refusal::Stale { offset } }.into()
             );
-        }
-        let lease = self.table.lock().lease(offset).map_or(claimed, |(lease, _)| lease);
+        };
         self.grant((offset, since), lease, duration, 0)
     }
 
-    /// The settlement that replicates a lease of the table, unless the group is not tracked.
+    /// The settlement that replicates a lease of the table.
     fn grant(
         &self,
         (offset, since): (Offset, LogIndex),
         lease: Lease,
         duration: Duration,
         sequence: u64,
-    ) -> Result<Option<Settlement>, Error> {
+    ) -> Result<Settlement, Error> {
         let (Lease { holder, delivered_at, is_unconfirmed, .. }, now) = (lease, self.now());
         self.read_state(|state| {
-            state.tracking()?;
             let duration_ms = duration.as_millis() as u64;
             let lease = StoredLease {
                 term: self.term,
@@ -205,13 +179,13 @@ impl QueuePartition {
                 is_unconfirmed,
                 sequence: state.lease(offset).map_or(0, |stored| stored.sequence).max(sequence),
             };
-            Some(Settlement::Lease { records: vec![(offset, since)], lease: Arc::new(lease) })
+            Settlement::Lease { records: vec![(offset, since)], lease: Arc::new(lease) }
         })
     }
 
     /// Whether a record keeps its last attempt if another record may have failed it. That attempt is then repeated alone.
     pub(in crate::queue) fn spares(&self, offset: Offset) -> bool {
-        self.is_tracked() && self.table.lock().may_be_bystander(offset)
+        self.table.lock().may_be_bystander(offset)
     }
 
     /// Ends the leases that the table has reported as overdue and moved to `retry_at`. Their records have no backoff.
@@ -285,8 +259,7 @@ impl QueuePartition {
         }
     }
 
-    /// Restores a lease that a worker claims. Returns `false` unless the replicated state confirms the delivery id and
-    /// the record has not been redelivered since.
+    /// Enters a replicated lease in the table, or changes its holder there. Returns `false` if that delivery has ended.
     pub(in crate::queue) fn restore(
         &self,
         (offset, since): (Offset, LogIndex),
@@ -295,8 +268,7 @@ impl QueuePartition {
         let mut table = self.table.lock();
         let record = self.read_state(|queue| {
             let record = queue.record(offset).cloned().unwrap_or_default();
-            let is_held =
-                !queue.is_closed(offset) && record.dead.is_none() && queue.may_be_leased(offset, since);
+            let is_held = !queue.is_closed(offset) && record.dead.is_none() && queue.lease(offset).is_some();
             (is_held && record.since == since).then_some(record)
         })?;
         // It was delivered, so its backoff is over by any clock.

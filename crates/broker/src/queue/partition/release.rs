@@ -38,6 +38,6 @@ impl QueuePartition {
 }
 
 /// A settlement that makes a record available again without counting a failed attempt.
-pub(in crate::queue) fn released((offset, since): (Offset, LogIndex)) -> Settlement {
+pub(crate) fn released((offset, since): (Offset, LogIndex)) -> Settlement {
     Settlement::End { offset, since, how: End::Released { delay_ms: 0 } }
 }

@@ -152,7 +152,7 @@ impl QueuePartition {
             Some(until) => (None, Some(until)),
             None => {
                 let table = self.table.lock();
-                (table.next_due(), table.next_ready())
+                (table.next_expiry(), table.next_ready())
             }
         };
         let ready = ready.map(|at| {

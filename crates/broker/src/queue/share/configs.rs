@@ -8,7 +8,7 @@ pub(super) use table::RENEW_ENABLE;
 use crate::context::Context;
 use crate::core::Core;
 use crate::core::control::{ControllerLeader, Version};
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::groups::kafka::{SESSION_TIMEOUT, bounded_interval};
 use crate::queue::manager::edit::Edit;
 use crate::queue::types::error::Error;
@@ -17,7 +17,7 @@ use crate::queue::{QueueManager, check_group};
 use flotilla_machine::controller::{Command, GroupRecord};
 use flotilla_machine::queue::{Definition, Refusal, Setting, Settings};
 use flotilla_raft::Shard;
-use flotilla_types::{FeatureLevel, GroupId, Offset, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Offset, TimestampMs, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use table::{DEAD_LETTER_TOPIC, FIELDS, OFFSET_RESET, OFFSET_RESETS, STORED, Stored};
@@ -124,7 +124,6 @@ impl QueueManager {
     }
 
     pub async fn edit_group_configs(&self, context: &Context, edit: &GroupConfigEdit) -> Result<(), Error> {
-        self.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
         let names = FIELDS.iter().map(|field| field.name).chain(STORED.iter().map(|stored| stored.name));
         let mut values: BTreeMap<String, Option<String>> =
             names.filter(|_| edit.replaces_all).map(|name| (name.to_owned(), None)).collect();
@@ -143,9 +142,7 @@ impl QueueManager {
         merged.retain(|name, _| !values.contains_key(name));
         merged.extend(values.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))));
         // The configs must also be valid for the next group of this name.
-        if !apply(defaults(self, []), &merged)?.settings.is_empty() {
-            self.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
-        }
+        apply(defaults(self, []), &merged)?;
         if !record.topics.is_empty() {
             let (old, default) = (&record.definition, defaults_for(self, &record));
             let configured = apply(default, &merged)?;
@@ -199,9 +196,7 @@ impl QueueManager {
         Ok(found.unwrap_or(progress.high_watermark))
     }
 
-    /// An older coordinator would ignore these configs.
     fn check_consumer_config(&self, name: &str, value: &str) -> Result<(), Error> {
-        self.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
         let groups = &self.config.groups;
         let (min, max) = (groups.session_timeout_min.as_millis(), groups.session_timeout_max.as_millis());
         if name == SESSION_TIMEOUT && !value.parse().is_ok_and(|ms: u128| (min..=max).contains(&ms)) {
@@ -217,20 +212,18 @@ pub(super) async fn stored(core: &Core, group: &GroupId) -> Result<Values, Error
     Ok(core.read_controller(|state| state.group_configs().get(group).cloned().unwrap_or_default())?)
 }
 
-/// The definition with which a Kafka client creates a group of these topics. It requires feature level 16.
+/// The definition with which a Kafka client creates a group of these topics.
 pub(super) fn defaults<'a>(
     queues: &QueueManager,
     topics: impl IntoIterator<Item = &'a TopicName>,
 ) -> Definition {
     let mut definition = Definition::default();
-    if queues.routes().level >= FeatureLevel::V0_3 {
-        // As in Kafka.
-        definition.policy.backoff.initial_ms = 0;
-        definition.settings.close_uses_attempt = Some(true);
-        // Compaction removes records whether or not they are settled.
-        let is_compacted = topics.into_iter().any(|topic| queues.check_uncompacted(topic).is_err());
-        definition.settings.hold_retention = is_compacted.then_some(false);
-    }
+    // As in Kafka.
+    definition.policy.backoff.initial_ms = 0;
+    definition.settings.close_uses_attempt = Some(true);
+    // Compaction removes records whether or not they are settled.
+    let is_compacted = topics.into_iter().any(|topic| queues.check_uncompacted(topic).is_err());
+    definition.settings.hold_retention = is_compacted.then_some(false);
     definition
 }
 
@@ -243,7 +236,7 @@ fn defaults_for(queues: &QueueManager, record: &GroupRecord) -> Definition {
     }
 }
 
-/// Whether a Kafka client has created the group, at any feature level.
+/// Whether a Kafka client has created the group, in any release.
 pub(super) const fn is_from_kafka(settings: &Settings) -> bool {
     settings.close_uses_attempt.is_some() || settings.start_after.is_some()
 }

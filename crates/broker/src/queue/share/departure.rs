@@ -128,7 +128,7 @@ impl EndLeases {
         if selected.is_empty() {
             return true;
         }
-        let Ok(queue) = queues.serve(shard, &self.group, false).await else { return false };
+        let Ok(queue) = queues.serve(shard, &self.group).await else { return false };
         let orphaned = |&(offset, holder): &(Offset, Holder)| {
             let table = queue.table.lock();
             let (lease, since) = table.lease(offset)?;

@@ -304,7 +304,7 @@ impl ShareSession {
             .id();
         // The member's heartbeat creates the group, with its configs.
         manager.ensure_group(shard, self.receiver.group(), true).await?;
-        let queue = manager.queue_partition(shard, self.receiver.group(), false).await?;
+        let queue = manager.serve(shard, self.receiver.group()).await?;
         self.lease_ms = queue.table.lock().policy().lease_ms;
         state.queue = Some(Arc::clone(&queue));
         state.delivered.extend(queue.inherited_by(self.receiver.worker.holder));

@@ -22,7 +22,7 @@ impl Table {
         }
     }
 
-    /// Restores a lease that a worker claims and that the caller has checked against the replicated state. Returns
+    /// Restores a lease that the caller has checked against the replicated state. Returns
     /// `false` if the record has been made available to another worker since.
     pub fn restore(&mut self, offset: Offset, record: &Record, lease: Lease) -> bool {
         let lease = match self.entries.get(&offset) {
@@ -64,15 +64,12 @@ impl Table {
         *releases
     }
 
-    /// Extends a lease. Returns `false` if `since` does not identify the record's current lease.
-    pub fn extend(&mut self, offset: Offset, since: LogIndex, until: Monotonic) -> bool {
-        match self.lease(offset).filter(|(_, of)| *of == since) {
-            Some((lease, _)) => {
-                self.set(offset, State::Leased(Lease { until, is_unconfirmed: false, ..lease }));
-            }
-            None => return false,
-        }
-        true
+    /// Extends a lease. Returns `None` if `since` does not identify the record's current lease.
+    pub fn extend(&mut self, offset: Offset, since: LogIndex, until: Monotonic) -> Option<Lease> {
+        let (lease, _) = self.lease(offset).filter(|(_, of)| *of == since)?;
+        let lease = Lease { until, is_unconfirmed: false, ..lease };
+        self.set(offset, State::Leased(lease));
+        Some(lease)
     }
 
     /// Returns up to `max` expired leases. They are returned again after `retry_at` unless they are settled by then.
@@ -97,30 +94,6 @@ impl Table {
             }
         }
         overdue
-    }
-
-    /// Returns up to `max` records that an earlier leader may have delivered and no worker claimed in the grace period.
-    pub fn doubtful(&self, now: Monotonic, max: usize) -> Vec<(Offset, LogIndex)> {
-        if now < self.takeover.grace_until {
-            return Vec::new();
-        }
-        let since = |offset: &Offset| Some((*offset, self.entries.get(offset)?.since));
-        self.doubtful.iter().filter_map(since).take(max).collect()
-    }
-
-    /// Postpones the end of the grace period.
-    pub fn extend_grace(&mut self, until: Monotonic) {
-        self.takeover.grace_until = self.takeover.grace_until.max(until);
-    }
-
-    /// Whether a worker holds a record, or may still claim it from an earlier leader.
-    pub fn may_be_held(&self, offset: Offset, now: Monotonic) -> bool {
-        self.lease(offset).is_some() || self.awaits_claims(offset, now)
-    }
-
-    /// Whether workers may still claim records from `offset` on that an earlier leader delivered.
-    pub fn awaits_claims(&self, offset: Offset, now: Monotonic) -> bool {
-        offset < self.takeover.reach && now < self.takeover.grace_until
     }
 
     /// Whether records may be waiting for a lease to end.

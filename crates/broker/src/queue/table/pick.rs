@@ -1,7 +1,6 @@
 //! Chooses the records for a worker and leases them. Deliveries, probes, isolation and the comparison of partitions all
 //! follow one order, that of [`Table::candidates`].
 
-use super::order::PICKED_MAX;
 use super::{Class, Entry, Holder, Lease, NO_STREAM, State, Table};
 use crate::queue::types::request::{Probe, Side, StreamOptions};
 use flotilla_machine::queue::Settings;
@@ -10,6 +9,8 @@ use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 
+/// The maximum number of records that are considered for one delivery, including expired ones.
+const PICKED_MAX: usize = 2_000;
 /// The backoff before an expired record is picked again, in case it could not be dead-lettered.
 pub(super) const EXPIRED_BACKOFF_MS: i64 = 1_000;
 /// The number of ready records among which a probe is chosen.
@@ -127,7 +128,6 @@ impl Table {
             // An only attempt has to be confirmed, or is delivered alone.
             && self.limits().attempts > 1
             && self.leases.len() + records <= self.policy.max_in_flight as usize
-            && self.doubtful.is_empty()
             && !self.may_have_records(end)
             && self.streams.get(&holder).is_some_and(|stream| stream.breakers.0.is_empty())
     }
@@ -233,9 +233,7 @@ impl Table {
         let lane = self.lane(side);
         let unranked = lane.ready.iter().rev().copied().take_while(|_| !self.is_ranked());
         let is_fresh = |offset: &Offset| {
-            lane.ready.contains(offset)
-                && self.is_scanned_to(*offset)
-                && self.entries.get(offset).is_some_and(|of| of.is_fresh(now))
+            self.is_scanned_to(*offset) && self.entries.get(offset).is_some_and(|of| of.is_fresh(now))
         };
         let fresh: Vec<Offset> =
             lane.ranking.records(class).rev().chain(unranked).take(PROBE_WINDOW).filter(is_fresh).collect();

@@ -25,8 +25,6 @@ pub(in crate::queue) enum Source {
     Turn { priority: u8, tenant: u64, lines: usize },
     /// Take up to `jobs` jobs of each key, from its offset on.
     Keys { keys: Vec<(u64, Offset)>, jobs: usize },
-    /// Take the first ready jobs of any line from this offset on. See `legacy`.
-    InOrder(Offset),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,21 +89,19 @@ impl Table {
             return Some(Source::Park);
         }
         let log = (may_scan && self.unread_from < Offset(u64::MAX)).then_some(Source::Log(self.cursor));
-        let source = match self.legacy_source(side) {
-            Some(source) => Some(source),
-            None if self.is_ranked() => {
-                self.lines_to_count().or(log).or_else(|| self.ranked_source(side, wanted))
+        let source = if self.is_ranked() {
+            self.lines_to_count().or(log).or_else(|| self.ranked_source(side, wanted))
+        } else if (self.has_unknown_keys() || self.reads_ahead()) && log.is_some() {
+            log
+        } else if self.has_room() && self.needs_records(side, wanted) {
+            let line = self.lines(PLAIN.priority).starts.get(&PLAIN.tenant).copied();
+            match line.filter(|start| *start <= self.unread_from) {
+                _ if self.has_waiting_keys() => self.key_source(),
+                Some(start) => Some(self.line_source(start)),
+                None => log,
             }
-            None if (self.has_unknown_keys() || self.reads_ahead()) && log.is_some() => log,
-            None if self.has_room() && self.needs_records(side, wanted) => {
-                let line = self.lines(PLAIN.priority).starts.get(&PLAIN.tenant).copied();
-                match line.filter(|start| *start <= self.unread_from) {
-                    _ if self.has_waiting_keys() => self.key_source(),
-                    Some(start) => self.line_source(start),
-                    None => log,
-                }
-            }
-            None => None,
+        } else {
+            None
         }?;
         if matches!(source, Source::Log(_)) {
             self.start_scan();
@@ -127,16 +123,13 @@ impl Table {
         (!keys.is_empty()).then(|| Source::Keys { jobs: self.key_share(keys.len()), keys })
     }
 
-    fn line_source(&mut self, from: Offset) -> Option<Source> {
-        if self.doubtful.len() > 2 * self.window {
-            return None;
-        }
+    fn line_source(&mut self, from: Offset) -> Source {
         // Jobs that become due in reverse order overtake one page after another.
         let overtaken = self.lanes.iter().flat_map(|lane| lane.ready.range(from..).skip(3 * self.window));
         for offset in overtaken.copied().collect::<Vec<_>>() {
             self.send_out(offset);
         }
-        Some(Source::Lines(vec![LineRead { class: PLAIN, from, jobs: self.window }]))
+        Source::Lines(vec![LineRead { class: PLAIN, from, jobs: self.window }])
     }
 
     fn lines_to_count(&self) -> Option<Source> {
@@ -282,7 +275,7 @@ impl Table {
         self.lanes.iter().map(|lane| lane.ranking.classes_of(priority)).sum()
     }
 
-    /// The ready and doubtful records of a class, if the table is ranked.
+    /// The ready records of a class, if the table is ranked.
     pub(super) fn count_of(&self, class: Class) -> usize {
         self.lanes.iter().map(|lane| lane.ranking.count(class)).sum()
     }

@@ -17,8 +17,7 @@ use std::collections::BTreeSet;
 /// A side is absent after a lease duration without a request, but not before this time, which exceeds the interval of a
 /// waiting `Pull`.
 const ABSENT_MIN_MS: i64 = 10_000;
-/// A side scans for more records only while the other side has fewer ready ones than this. A new leader must release all
-/// records that a side has overtaken.
+/// A side scans for more records only while the other side has fewer ready ones than this.
 const STABLE_LEAD_MAX: usize = 50_000;
 const CANARY_LEAD_MAX: usize = 10_000;
 
@@ -30,7 +29,7 @@ pub(super) struct Lane {
     pub alone: BTreeSet<Offset>,
     /// The worker that receives the next record of `alone`, once it has settled its current records.
     pub reserved: Option<Holder>,
-    /// The records of `ready` and the doubtful ones, if the table is ranked.
+    /// The records of `ready`, if the table is ranked.
     pub ranking: Ranking,
 }
 
@@ -70,8 +69,7 @@ impl Table {
         if std::mem::replace(&mut self.split.is_absent, is_absent) == is_absent {
             return false;
         }
-        let ready: Vec<Offset> =
-            self.lanes.iter().flat_map(|lane| &lane.ready).chain(&self.doubtful).copied().collect();
+        let ready: Vec<Offset> = self.lanes.iter().flat_map(|lane| &lane.ready).copied().collect();
         for offset in ready {
             self.place(offset, now);
         }

@@ -1,6 +1,5 @@
 //! The leader's memory, step by step, and against chance.
 
-use super::legacy::PIECES_MAX;
 use super::pick::EXPIRED_BACKOFF_MS;
 use super::*;
 use crate::queue::types::request::{Probe, StreamOptions};
@@ -17,7 +16,7 @@ fn at(seconds: u64) -> Monotonic {
 }
 
 fn table(policy: Policy) -> Table {
-    Table::new(policy, Takeover::default(), Offset(0))
+    Table::new(policy, Offset(0))
 }
 
 fn plain(records: u64) -> Table {
@@ -108,19 +107,6 @@ fn a_record_that_is_opened_while_the_leader_looks_is_looked_at_next() {
     table.rescan(Offset(16));
     table.scanned_to(Offset(20));
     assert_eq!(table.start_scan(), Offset(16));
-}
-
-#[test]
-fn no_new_records_are_looked_at_where_their_settlements_might_find_no_room() {
-    let takeover = Takeover { reach: Offset(10), ..Takeover::default() };
-    let mut table = Table::new(Policy::default(), takeover, Offset(0));
-    let is_scanned = |table: &Table, from| table.may_scan(Offset(from), PIECES_MAX);
-    assert!(table.may_scan(Offset(10), PIECES_MAX - 1));
-    assert!(is_scanned(&table, 9) && !is_scanned(&table, 10), "what was handed out comes to its end");
-    table.scanned_to(Offset(20));
-    table.rescan(Offset(3));
-    let table = table.with_policy(Policy::default(), Offset(0));
-    assert!(is_scanned(&table, 19) && !is_scanned(&table, 20));
 }
 
 #[test]
@@ -274,9 +260,8 @@ fn a_probe_takes_a_record_that_has_not_failed() {
 }
 
 #[test]
-fn records_of_an_earlier_leader_wait_for_their_workers() {
-    let takeover = Takeover { at: LogIndex(20), reach: Offset(3), grace_until: at(2) };
-    let mut table = Table::new(Policy::default(), takeover, Offset(0));
+fn records_of_an_earlier_leader_stay_with_their_workers() {
+    let mut table = table(Policy::default());
     let held = Lease {
         holder: 1,
         until: at(30),
@@ -289,28 +274,21 @@ fn records_of_an_earlier_leader_wait_for_their_workers() {
     for offset in 0..5 {
         table.learn(Offset(offset), Fields::default(), &Record::default(), NOW);
     }
-    assert_eq!(take(&mut table, acquire(2, 10, true)), [3, 4], "those were never handed out");
     assert!(table.restore(Offset(1), &Record::default(), held));
     assert!(!table.restore(Offset(2), &failed(7, 0, NOW), held), "it came back since");
-    assert!(table.doubtful(at(1), 10).is_empty());
-    assert_eq!(table.next_due(), Some(at(2)));
-    assert_eq!(table.doubtful(at(2), 10), [(Offset(2), LogIndex(0))]);
-    table.returned(Offset(2), &failed(21, 0, NOW), NOW);
-    assert_eq!(take(&mut table, acquire(2, 10, true)), [2]);
+    assert_eq!(take(&mut table, acquire(2, 10, true)), [2, 3, 4]);
     assert_eq!(table.holdings(1), (2, false));
 }
 
 #[test]
 fn delays_outlive_their_leader() {
-    let takeover = Takeover { at: LogIndex(20), reach: Offset(3), grace_until: at(2) };
-    let mut table = Table::new(Policy::default(), takeover, Offset(0));
+    let mut table = table(Policy::default());
     let later = Fields { deliver_at: Some(NOW + 50), ..Fields::default() };
     table.learn(Offset(0), Fields::default(), &failed(7, 1, NOW + 50), NOW);
     table.learn(Offset(1), later, &Record::default(), NOW);
-    assert!(table.doubtful(at(3), 10).is_empty(), "no worker has what waits: it is not taken back");
     assert_eq!((table.counts(NOW).delayed, table.next_ready()), (2, Some(NOW + 50)));
     table.advance_time(NOW + 50);
-    assert_eq!(table.doubtful(at(3), 10), [(Offset(0), LogIndex(7)), (Offset(1), LogIndex(0))]);
+    assert_eq!(table.pick(&acquire(1, 10, true), NOW + 50).records.len(), 2);
 }
 
 #[test]
@@ -330,9 +308,9 @@ fn leases_end_and_workers_are_told() {
     let mut table = plain(3);
     table.join(1, 1, StreamOptions::default(), NOW);
     assert_eq!(take(&mut table, acquire(1, 2, true)), [0, 1]);
-    assert!(table.extend(Offset(1), LogIndex(0), at(60)));
-    assert!(!table.extend(Offset(1), LogIndex(1), at(60)), "not its latest name");
-    assert!(!table.extend(Offset(2), LogIndex(0), at(60)), "not handed out");
+    assert!(table.extend(Offset(1), LogIndex(0), at(60)).is_some());
+    assert!(table.extend(Offset(1), LogIndex(1), at(60)).is_none(), "not its latest name");
+    assert!(table.extend(Offset(2), LogIndex(0), at(60)).is_none(), "not handed out");
     let overdue = table.overdue(at(30), at(31), 10);
     assert_eq!(overdue.iter().map(|(offset, ..)| *offset).collect::<Vec<_>>(), [Offset(0)]);
     assert!(table.overdue(at(30), at(31), 10).is_empty(), "it is being decided");
@@ -423,7 +401,6 @@ impl Table {
             let lane = self.lane(Side::Stable);
             let is_ready = lane.ready.contains(offset) || lane.alone.contains(offset);
             assert_eq!(is_ready, entry.state == State::Ready(Side::Stable), "{offset}: {entry:?}");
-            assert_eq!(self.doubtful.contains(offset), matches!(entry.state, State::Doubtful(_)), "{offset}");
             match entry.state {
                 State::Leased(lease) => {
                     acquired += 1;
@@ -435,7 +412,7 @@ impl Table {
                     assert!(self.delayed[usize::from(entry.is_replayed)].contains(&(until, *offset)));
                 }
                 State::Surplus => assert!(self.outgoing.contains(offset)),
-                State::Blocked | State::Ready(_) | State::Doubtful(_) => {}
+                State::Blocked | State::Ready(_) => {}
             }
         }
         assert_eq!((self.acquired(), self.delayed.iter().map(BTreeSet::len).sum()), (acquired, delayed));

@@ -31,7 +31,7 @@ impl Table {
         let Some(entry) = self.entries.get(&offset) else { return };
         let stays = match entry.state {
             State::Leased(_) | State::Surplus => true,
-            State::Ready(_) | State::Doubtful(_) => is_needed || self.admits(offset, entry.class()),
+            State::Ready(_) => is_needed || self.admits(offset, entry.class()),
             State::Delayed(until) => {
                 until <= now.saturating_add(SOON_MS) && self.delayed[0].len() <= self.window
             }
@@ -49,7 +49,7 @@ impl Table {
             return false;
         }
         if !self.is_ranked() {
-            return self.ready_count() + self.doubtful.len() <= 2 * self.window;
+            return self.ready_count() <= 2 * self.window;
         }
         if self.count_of(class) == 1 && self.classes_of(class.priority) > self.lines_max() {
             self.start_turns(class.priority);
@@ -73,7 +73,7 @@ impl Table {
     /// Marks a record to be parked, together with the later ones of its key.
     pub fn send_out(&mut self, offset: Offset) {
         let Some(entry) = self.entries.get(&offset).copied().filter(Entry::can_be_parked) else { return };
-        if matches!(entry.state, State::Ready(_) | State::Doubtful(_)) {
+        if matches!(entry.state, State::Ready(_)) {
             self.set(offset, State::Surplus);
             self.outgoing.insert(offset);
             self.add_to_line(entry.class(), offset);

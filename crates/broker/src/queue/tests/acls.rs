@@ -158,7 +158,6 @@ async fn the_owner_of_a_topic_lists_and_detaches_its_groups() {
 #[tokio::test(start_paused = true)]
 async fn a_deny_on_the_source_also_denies_its_dead_letters() {
     let node = Node::start(config()).await;
-    node.await_level(flotilla_types::FeatureLevel::V0_3).await;
     let labels = [("dead-letters-of".to_owned(), "orders".to_owned())].into();
     node.broker.create_topic(&administrator(), CreateTopic { labels, ..create(LETTERS) }).await.unwrap();
     for (name, acl) in [("a", "admin cluster"), ("b", "read topic:*"), ("c", "read topic:orders.workers.dlq")]
@@ -176,36 +175,28 @@ async fn a_deny_on_the_source_also_denies_its_dead_letters() {
 
 #[tokio::test(start_paused = true)]
 async fn an_upgrade_labels_the_dead_letter_topics_that_stored_copies_without_labels() {
-    use flotilla_machine::controller::Command;
     use flotilla_types::{FeatureLevel, LevelRange, NodeId};
-    let (v0_2, v0_4) = (FeatureLevel::V0_2, FeatureLevel::V0_4);
-    // The old level, the behaviors that 0.4.0 selected, what a reader of only the dead letters may read, and whether they have
-    // copies after the upgrade.
-    let cases = [
-        (v0_2, &[][..], "topic:failed", true),
-        (v0_2, &[], "topic:fail*", false),
-        (v0_4, &["0.2"], "topic:failed", true),
-        (v0_4, &["0.2"], "topic:fail*", false),
-        (v0_4, &["0.2", "0.3"], "topic:failed", false),
-        (v0_4, &[], "topic:failed", false),
-    ];
-    for ((level, selections, resource, has_copy), is_finalized) in
+    // Whether the cluster comes from a release without labels, what a reader of only the dead letters may read, and whether
+    // they have copies after the upgrade.
+    let cases = [(true, "topic:failed", true), (true, "topic:fail*", false), (false, "topic:failed", false)];
+    for ((is_unlabeled, resource, has_copy), is_finalized) in
         cases.into_iter().flat_map(|case| [(case, false), (case, true)])
     {
-        let case = format!("level {level}, {selections:?}, {resource}, finalized {is_finalized}");
-        let mut cluster =
-            crate::testing::Cluster::start_builds(&[Some(LevelRange::up_to(level))], |config| {
+        let case = format!("unlabeled {is_unlabeled}, {resource}, finalized {is_finalized}");
+        let mut cluster = crate::testing::Cluster::start_builds(
+            &[Some(LevelRange::up_to(FeatureLevel::OLDEST))],
+            |config| {
                 config.finalize_delay = Duration::ZERO;
-            })
-            .await;
+            },
+        )
+        .await;
         let old = Arc::clone(cluster.broker(NodeId(1)));
-        until("the old level", async || old.has_level(level)).await;
         for name in ["orders", "failed"] {
             old.create_topic(&context(), create(name)).await.unwrap();
         }
-        for (level, release) in (1..).zip(selections) {
+        if is_unlabeled {
             old.core
-                .command(Command::SetFeature { name: format!("behavior.{release}"), level })
+                .command(old.core.read_controller(|state| state.mark_letters(false)).unwrap())
                 .await
                 .unwrap();
         }

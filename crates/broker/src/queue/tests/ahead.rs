@@ -13,7 +13,6 @@ const LATER: Duration = Duration::from_secs(2);
 
 async fn node_for(policy: Policy) -> Node {
     let node = node_with(&[]).await;
-    node.await_level(FeatureLevel::V0_4).await;
     configure(&node.broker, policy).await;
     node
 }
@@ -135,7 +134,6 @@ async fn a_lease_ahead_needs_a_majority_and_outlasts_its_leader() {
         let cluster = leaders::start(&["first"]).await;
         let (leader, others) = leaders::leader_and_others(&cluster);
         let broker = cluster.broker(leader);
-        until("the feature level", async || broker.core.has_queue_records()).await;
         let first = take(broker, 1).await.remove(0);
         assert_eq!(settle(broker, says(&first, Outcome::Acknowledge)).await, None);
         let worker = waiting(broker, "a", 1).await;

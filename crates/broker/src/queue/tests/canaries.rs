@@ -2,13 +2,10 @@
 
 use super::backlogs::{Step, append_all, apply, by_key, node_after, pause, summary};
 use super::filters::{keyed, set};
-use super::sweeps::fill;
 use super::*;
 use crate::groups::cause;
 use crate::telemetry::metrics::CanaryLabels;
-use crate::testing::Cluster;
 use Side::{Canary, Stable};
-use flotilla_types::{FeatureLevel, LevelRange};
 
 async fn share(node: &Node, share: &str) {
     set(&node.broker, Setting::Canary(share.parse().ok())).await;
@@ -147,19 +144,4 @@ async fn key_order_holds_while_the_share_changes() {
         }
     }
     assert_eq!(summary(&node.broker).await.depth.total(), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn canaries_and_rate_limits_require_their_feature_level() {
-    let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::FILTERS)); 3], |_| ()).await;
-    let broker = cluster.broker(fill(&cluster, &[Vec::new()]).await);
-    let change = async |setting| broker.change_queue_settings(&context(), &group(), vec![setting]).await;
-    for error in [
-        change(Setting::Canary("5%".parse().ok())).await.unwrap_err(),
-        change(Setting::MaxRate("5/s".parse().ok())).await.unwrap_err(),
-        broker.receive(&context(), open_as(Canary)).await.unwrap_err(),
-        broker.pull(&context(), Pull { side: Canary, ..pull(1) }).await.unwrap_err(),
-    ] {
-        assert_eq!(error.describe().reason, Reason::UnsupportedVersion);
-    }
 }

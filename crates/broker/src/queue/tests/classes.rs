@@ -140,26 +140,22 @@ async fn many_more_tenants_than_the_table_holds_take_turns_and_an_urgent_job_is_
 
 #[tokio::test(start_paused = true)]
 #[ignore = "settles a million records: scripts/soak once groups"]
-async fn only_level_16_falls_back_to_log_order_when_urgent_records_leave_many_gaps() {
-    // Each urgent record leaves a gap, and level 16 holds fewer ranges than there are urgent records.
-    const PAIRS: usize = flotilla_machine::queue::RANGES_MAX + 10_000;
+async fn priorities_hold_when_urgent_records_leave_many_gaps() {
+    // Each urgent record leaves a gap.
+    const PAIRS: usize = 260_000;
     let jobs: Vec<_> = (0..PAIRS).flat_map(|_| [job("0", ""), job("9", "")]).collect();
-    for (level, falls_back) in [(FeatureLevel::V0_3, true), (FeatureLevel::V0_4, false)] {
-        let node = node_at(level).await;
-        set(&node.broker, Setting::PriorityBy(header("priority"))).await;
-        append_all(&node, &jobs).await;
-        let (mut done, mut was_reported) = (work(&node.broker, 1, 1).await, false);
-        await_scan(&node.broker).await;
-        while done.len() < jobs.len() {
-            let count = (jobs.len() - done.len()).min(1_000);
-            done.extend(work(&node.broker, count, count).await);
-            was_reported |= causes(&node.broker).await.iter().any(|found| found == cause::LOG_ORDER);
-        }
-        let is_overtaken = done[..PAIRS].iter().any(|offset| offset % 2 == 0);
-        assert_eq!((was_reported, is_overtaken), (falls_back, falls_back), "level {level}");
-        done.sort_unstable();
-        assert!(done.into_iter().eq(0..jobs.len() as u64));
+    let node = node_after(Policy::default(), &[]).await;
+    set(&node.broker, Setting::PriorityBy(header("priority"))).await;
+    append_all(&node, &jobs).await;
+    let mut done = work(&node.broker, 1, 1).await;
+    await_scan(&node.broker).await;
+    while done.len() < jobs.len() {
+        let count = (jobs.len() - done.len()).min(1_000);
+        done.extend(work(&node.broker, count, count).await);
     }
+    assert!(done[..PAIRS].iter().all(|offset| offset % 2 == 1), "the urgent records come first");
+    done.sort_unstable();
+    assert!(done.into_iter().eq(0..jobs.len() as u64));
 }
 
 #[tokio::test(start_paused = true)]

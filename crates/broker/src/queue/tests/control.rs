@@ -8,8 +8,8 @@ use super::leaders::{leader_and_others, start};
 use super::*;
 use crate::core::ForcedTrim;
 use crate::groups::{ListGroups, Seek, SeekTo, Seeked, cause};
-use crate::testing::{Cluster, create, offset_commit};
-use flotilla_types::{Clock, FeatureLevel, LevelRange, NodeId};
+use crate::testing::offset_commit;
+use flotilla_types::Clock;
 
 const ROOM: Room = Room { records: 10, bytes: 1 << 20 };
 const NONE: [u64; 0] = [];
@@ -213,27 +213,6 @@ async fn a_seek_does_not_add_a_topic_to_the_group() {
         seeked.errors[0].failure.message.contains("`flotilla queue update payments -g workers`"),
         "{seeked:?}"
     );
-}
-
-#[tokio::test(start_paused = true)]
-async fn pause_and_seek_require_feature_level_5_and_explain_does_not() {
-    let builds = [LevelRange::SUPPORTED, LevelRange::SUPPORTED, LevelRange::up_to(FeatureLevel::NODES)];
-    let cluster = Cluster::start_builds(&builds.map(Some), |_| ()).await;
-    let broker = cluster.broker(NodeId(1));
-    broker.create_topic(&context(), create("orders")).await.unwrap();
-    until("a queue group", async || {
-        broker.pull(&context(), Pull { max_wait: Duration::ZERO, ..pull(1) }).await.ok()
-    })
-    .await;
-    let paused = broker.update_group(&context(), pause_request(None)).await.unwrap_err();
-    let moved =
-        broker.seek_group(&context(), seek_request(group(), SeekTo::Latest, false)).await.unwrap_err();
-    for failure in [paused.describe(), moved.describe()] {
-        assert_eq!(failure.reason, Reason::UnsupportedVersion);
-        assert!(failure.message.contains("feature level 5 is required"), "{failure:?}");
-        assert!(failure.message.contains("node 3 supports only levels 0 to 4"), "{failure:?}");
-    }
-    assert_eq!(broker.explain_group(&context(), group()).await.unwrap(), []);
 }
 
 async fn causes(node: &Node) -> Vec<String> {

@@ -128,7 +128,7 @@ async fn while_no_dead_letter_can_be_stored_the_log_is_not_filled_with_tries() {
     };
     ask_in_vain().await;
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
+    let queue = node.broker.queues.serve(shard, &group()).await.unwrap();
     assert!(!queue.read_state(|state| state.has_room_for_dead()).unwrap());
     let entries = || queue.shard.progress().applied.map_or(0, |last| last.index.get());
     let before = entries();
@@ -213,7 +213,7 @@ async fn a_replay_waits_until_its_group_has_room() {
     reject_all(&node).await;
     until_letters(&node.broker, 1).await;
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
+    let queue = node.broker.queues.serve(shard, &group()).await.unwrap();
     let noted =
         async || queue.read_state(|state| state.is_closed(Offset(0))).ok().filter(|is_noted| *is_noted);
     until("the note that its letter is stored", noted).await;

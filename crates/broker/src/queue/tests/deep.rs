@@ -5,7 +5,6 @@ use super::classes::{acknowledge, await_scan, header, job, work};
 use super::filters::{keyed, set};
 use super::*;
 use crate::admin::Trim;
-use crate::membership::FeatureUpdate;
 use crate::queue::backlog::GAPS_MAX;
 use crate::queue::partition::read_queue;
 use crate::queue::table::WINDOW;
@@ -59,29 +58,23 @@ async fn state_of(broker: &Broker, offset: u64) -> JobState {
 }
 
 #[tokio::test(start_paused = true)]
-async fn due_jobs_between_delayed_ones_are_all_delivered_in_log_order_at_either_level() {
-    for (level, pairs) in [(FeatureLevel::V0_3, JOBS / 2), (FeatureLevel::V0_4, GAPS_MAX + 3 * WINDOW)] {
-        let node = node_at(level).await;
-        let later = timed(DELIVER_AT_MS, node.clock.wall() + HOUR_MS);
-        append_all(&node, &(0..pairs).flat_map(|_| [later.clone(), Vec::new()]).collect::<Vec<_>>()).await;
-        await_scan(&node.broker).await;
-        let depth = summary(&node.broker).await.depth;
-        assert_eq!((depth.available, depth.delayed), (pairs as u64, pairs as u64), "level {level}");
-        assert!(
-            in_memory(&node.broker) <= GAPS_MAX + 2 * WINDOW,
-            "level {level}: {}",
-            in_memory(&node.broker)
-        );
+async fn due_jobs_between_delayed_ones_are_all_delivered_in_log_order() {
+    let (node, pairs) = (node_after(Policy::default(), &[]).await, GAPS_MAX + 3 * WINDOW);
+    let later = timed(DELIVER_AT_MS, node.clock.wall() + HOUR_MS);
+    append_all(&node, &(0..pairs).flat_map(|_| [later.clone(), Vec::new()]).collect::<Vec<_>>()).await;
+    await_scan(&node.broker).await;
+    let depth = summary(&node.broker).await.depth;
+    assert_eq!((depth.available, depth.delayed), (pairs as u64, pairs as u64));
+    assert!(in_memory(&node.broker) <= GAPS_MAX + 2 * WINDOW, "{}", in_memory(&node.broker));
 
-        let due = work(&node.broker, pairs, 1_000).await;
-        assert!(due.into_iter().eq((0..pairs as u64).map(|pair| 2 * pair + 1)), "level {level}");
-        assert_eq!(take_now(&node.broker).await, [0_u64; 0], "level {level}: none is early");
-        assert!(level < FeatureLevel::V0_4 || in_memory(&node.broker) == 0);
-        node.skip(HOUR);
-        let delayed = work(&node.broker, pairs, 1_000).await;
-        assert!(delayed.into_iter().eq((0..pairs as u64).map(|pair| 2 * pair)), "level {level}");
-        assert_eq!((summary(&node.broker).await.depth.total(), parked(&node.broker)), (0, 0));
-    }
+    let due = work(&node.broker, pairs, 1_000).await;
+    assert!(due.into_iter().eq((0..pairs as u64).map(|pair| 2 * pair + 1)));
+    assert_eq!(take_now(&node.broker).await, [0_u64; 0], "none is early");
+    assert_eq!(in_memory(&node.broker), 0);
+    node.skip(HOUR);
+    let delayed = work(&node.broker, pairs, 1_000).await;
+    assert!(delayed.into_iter().eq((0..pairs as u64).map(|pair| 2 * pair)));
+    assert_eq!((summary(&node.broker).await.depth.total(), parked(&node.broker)), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -261,60 +254,13 @@ async fn a_full_disk_refuses_no_result_and_unstored_dead_letters_wait_in_the_sto
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_trim_counts_the_parked_jobs_that_it_drops_at_either_level() {
-    for level in [FeatureLevel::V0_3, FeatureLevel::V0_4] {
-        let node = node_at(level).await;
-        apply(&node, Step::Delayed(JOBS, HOUR_MS)).await;
-        await_scan(&node.broker).await;
-        apply(&node, Step::Trim(JOBS as u64 - 3)).await;
-        let found = summary(&node.broker).await;
-        assert_eq!(
-            (found.depth.delayed, found.dropped, found.depth.unscanned),
-            (3, JOBS as u64 - 3, 0),
-            "level {level}"
-        );
-        node.skip(HOUR);
-        assert!(work(&node.broker, 3, 10).await.into_iter().eq(JOBS as u64 - 3..JOBS as u64));
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_upgrade_parks_the_delayed_and_retrying_jobs_of_the_previous_release() {
-    let build = LevelRange::up_to(FeatureLevel::V0_3);
-    let (mut cluster, node) =
-        (crate::testing::Cluster::start_builds(&[Some(build)], |_| {}).await, flotilla_types::NodeId(1));
-    let broker = cluster.broker(node);
-    broker.create_topic(&context(), crate::testing::create("orders")).await.unwrap();
-    let backoff = Backoff { initial_ms: HOUR_MS as u64, max_ms: HOUR_MS as u64, ..Backoff::default() };
-    configure(broker, Policy { backoff, ..Policy::default() }).await;
-    let record = |offset: usize| crate::produce::NewRecord {
-        deliver_at: offset.is_multiple_of(3).then(|| cluster.clock(node).wall() + HOUR_MS),
-        ..Default::default()
-    };
-    broker
-        .send_records(&context(), &topic(), &(0..3 * WINDOW).map(record).collect::<Vec<_>>())
-        .await
-        .unwrap();
-    let mut handled = 0;
-    while handled < 2 * WINDOW {
-        let taken = take(broker, 1_000).await;
-        let outcome =
-            |of: &Delivery| if of.offset.get() % 3 == 1 { Outcome::Retry } else { Outcome::Acknowledge };
-        let results = taken.iter().map(|of| says(of, outcome(of))).collect();
-        assert!(broker.settle(&context(), &group(), results).await.unwrap().iter().all(Option::is_none));
-        handled += taken.len();
-    }
-    assert_eq!(parked(broker), 0);
-
-    cluster.restart(node, LevelRange::SUPPORTED).await;
-    let broker = cluster.broker(node);
-    let finalize =
-        async || broker.update_features(&context(), FeatureUpdate::Finalize { without: Vec::new() }).await;
-    until("the upgrade", finalize).await;
-    until("the parked jobs", async || parked(broker) == 2 * WINDOW as u64).await;
-    assert_eq!((in_memory(broker), take_now(broker).await), (0, Vec::new()));
-    cluster.clock(node).advance(HOUR);
-    let mut delivered = work(broker, 2 * WINDOW, 1_000).await;
-    delivered.sort_unstable();
-    assert!(delivered.into_iter().eq((0..3 * WINDOW as u64).filter(|offset| offset % 3 != 2)));
+async fn a_trim_counts_the_parked_jobs_that_it_drops() {
+    let node = node_after(Policy::default(), &[]).await;
+    apply(&node, Step::Delayed(JOBS, HOUR_MS)).await;
+    await_scan(&node.broker).await;
+    apply(&node, Step::Trim(JOBS as u64 - 3)).await;
+    let found = summary(&node.broker).await;
+    assert_eq!((found.depth.delayed, found.dropped, found.depth.unscanned), (3, JOBS as u64 - 3, 0));
+    node.skip(HOUR);
+    assert!(work(&node.broker, 3, 10).await.into_iter().eq(JOBS as u64 - 3..JOBS as u64));
 }

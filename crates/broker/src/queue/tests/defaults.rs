@@ -9,7 +9,7 @@ use crate::produce::{self, NewRecord};
 use crate::testing::{Cluster, administrator, create};
 use flotilla_filter::key_hash::partition_with;
 use flotilla_types::topic::{Cleanup, KeyHash};
-use flotilla_types::{Clock, NodeId, sqs};
+use flotilla_types::{Clock, FeatureLevel, LevelRange, NodeId, sqs};
 use futures::future::LocalBoxFuture;
 use tokio::time::sleep;
 
@@ -370,12 +370,11 @@ async fn message_ids() {
 }
 
 async fn upgrade() {
-    let mut cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::V0_4))], |config| {
+    let mut cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::OLDEST))], |config| {
         config.finalize_delay = Duration::from_secs(1);
     })
     .await;
     let broker = Arc::clone(cluster.broker(NodeId(1)));
-    cluster.until("the level", |_| broker.core.has_level(FeatureLevel::V0_4)).await;
     for name in ["orders", "plain"] {
         broker.create_topic(&context(), CreateTopic { partition_count: 2, ..create(name) }).await.unwrap();
     }

@@ -124,7 +124,6 @@ async fn send(deposed: &Deposed, request: &str) -> Option<Reason> {
             partitions.remove(0).summary.err().map(|failure| failure.reason)
         }
         "queue policy" => refusal(old.queues.policy_here(shard, &group()).await),
-        "queue policy for a new partition" => refusal(old.queues.policy_elsewhere(&group()).await),
         "queue groups" => {
             omitted(old.list_queue_groups(&context, ListGroups::default()).await.unwrap().groups.is_empty())
         }
@@ -169,7 +168,6 @@ const REQUESTS: &[(&str, Reason)] = &[
     ("extend lease", Reason::LeaderNotAvailable),
     ("queue statistics", Reason::LeaderNotAvailable),
     ("queue policy", Reason::LeaderNotAvailable),
-    ("queue policy for a new partition", Reason::LeaderNotAvailable),
     ("empty pull", Reason::LeaderNotAvailable),
     ("queue groups", Reason::LeaderNotAvailable),
     ("dead letters", Reason::LeaderNotAvailable),

@@ -13,7 +13,7 @@ use crate::queue::types::run::RUNS_MAX;
 use crate::testing::Cluster;
 use flotilla_filter::Filter;
 use flotilla_types::record::field::{DELIVER_AT_MS, EXPIRE_AT_MS};
-use flotilla_types::{Clock, FeatureLevel, LevelRange};
+use flotilla_types::{Clock, LevelRange};
 
 const NONE: [u64; 0] = [];
 
@@ -131,8 +131,6 @@ async fn a_worker_sets_the_filter_only_if_it_creates_the_group() {
         for second_topic in ["orders", "other"] {
             let node = node_with(&[]).await;
             node.topic("other", 1, TopicSettings::default()).await;
-            until("the feature level", async || node.broker.core.require_level(FeatureLevel::FILTERS).ok())
-                .await;
             let join = async |name: &str, key: Option<&str>| {
                 let partitions = vec![(TopicName::new(name).unwrap(), PartitionId(0))];
                 let open = Open { partitions, filter: key.map(key_is), ..open("w", Vec::new()) };
@@ -173,7 +171,9 @@ async fn new_partitions_and_topics_inherit_the_filter_and_a_policy_update_keeps_
     );
 
     // An update that reached only one partition.
-    let command = Command::Update { group: group(), changes: vec![only("b")], now: node.clock.wall() };
+    let settings = Settings::default().with(&[only("b")]);
+    let definition = Box::new(Definition { policy: by_key(), settings, paused_until: None });
+    let command = Command::Define { group: group(), definition, start: Offset(0), now: node.clock.wall() };
     crate::queue::partition::configure(&node.broker.core, &first_shard(&node.broker), command).await.unwrap();
     assert!(describe(&node.broker).await.warnings[0].message.contains("orders/1"));
 }
@@ -193,25 +193,6 @@ async fn a_new_leader_applies_the_filter() {
     };
     let shard = first_shard(cluster.broker(other));
     until("skipped records", async || read_queue(&shard, &group(), unsettled) == Some((Offset(1), 1))).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_filter_requires_its_feature_level() {
-    let build = LevelRange::up_to(FeatureLevel::QUEUE_CONTROL);
-    let cluster = Cluster::start_builds(&[Some(build); 3], |_| ()).await;
-    let leader = fill(&cluster, &[keyed("a")]).await;
-    let (broker, new) = (cluster.broker(leader), GroupId::new("new").unwrap());
-    let update =
-        UpdateQueue { group: new.clone(), topics: vec![topic()], policy: by_key(), changes: vec![only("a")] };
-    let open = Open { group: new.clone(), filter: Some(key_is("a")), ..open("w", Vec::new()) };
-    for error in [
-        broker.update_queue_group(&context(), update).await.unwrap_err(),
-        broker.receive(&context(), open).await.unwrap_err(),
-        broker.queues.change_queue_settings(&context(), &group(), vec![only("a")]).await.unwrap_err(),
-    ] {
-        assert_eq!(error.describe().reason, Reason::UnsupportedVersion);
-    }
-    assert_eq!(broker.get_queue_group(&context(), &new).await.unwrap(), None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -66,7 +66,7 @@ async fn what_was_on_its_way_to_a_deleted_group_is_not_for_the_next_one_of_its_n
     let node = node_with(&["a"]).await;
     let held = take(&node.broker, 1).await.remove(0);
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let deleted = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
+    let deleted = node.broker.queues.serve(shard, &group()).await.unwrap();
     // The answer is lost, so that nobody tells the leader's memory.
     let delete = Command::Delete { group: group(), now: 0 };
     crate::queue::partition::configure(&node.broker.core, &deleted.shard, delete).await.unwrap();
@@ -113,7 +113,7 @@ async fn more_settlements_than_may_wait_are_refused_with_the_limit() {
     let node = node_with(&["a"]).await;
     take(&node.broker, 1).await;
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
+    let queue = node.broker.queues.serve(shard, &group()).await.unwrap();
     let many = vec![Decision::Reopen { offset: Offset(0) }; 50_001];
     let failure = queue.settle(many).await.remove(0).unwrap_err().describe();
     assert_eq!(failure.reason, Reason::Overloaded);
@@ -213,9 +213,10 @@ async fn of_two_policies_set_at_once_the_leader_goes_on_with_the_one_that_the_pa
     let node = node_with(&["a"]).await;
     take(&node.broker, 1).await;
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
+    let queue = node.broker.queues.serve(shard, &group()).await.unwrap();
     let policy = Policy { max_deliveries: 7, ..Policy::default() };
-    let command = Command::Configure { group: group(), policy: Some(policy.clone()), now: 0 };
+    let definition = Box::new(Definition { policy: policy.clone(), ..Definition::default() });
+    let command = Command::Define { group: group(), definition, start: Offset(0), now: 0 };
     crate::queue::partition::configure(&node.broker.core, &queue.shard, command).await.unwrap();
     queue.adopt().await.unwrap();
     assert_eq!(*queue.table.lock().policy(), policy);

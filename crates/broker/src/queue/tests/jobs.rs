@@ -123,7 +123,7 @@ async fn a_cancelled_running_job_blocks_its_key_until_its_last_delivery_ends() {
         let node = node_after(backlogs::by_key(), &[Step::Keyed(2)]).await;
         let held = take(&node.broker, 2).await;
         let page = node.broker.cancel_records(&context(), &at(0)).await.unwrap();
-        assert!(page.counts.leased == 1 && page.covers_leased && get(&node, 0).await.cancel_requested);
+        assert!(page.counts.leased == 1 && get(&node, 0).await.cancel_requested);
         assert_eq!(take_now(&node.broker).await, [0_u64; 0]);
         assert_eq!(settle(&node.broker, says(&held[0], outcome)).await, None);
         assert_eq!(offsets(&take(&node.broker, 2).await), [1], "{outcome:?}");

@@ -35,7 +35,7 @@ async fn a_record_that_is_settled_while_the_leader_looks_at_it_goes_to_nobody() 
     let node = node_with(&["a"]).await;
     let held = take(&node.broker, 1).await.remove(0);
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
+    let queue = node.broker.queues.serve(shard, &group()).await.unwrap();
     assert_eq!(settle(&node.broker, says(&held, Outcome::Acknowledge)).await, None);
     let as_read_before = Found { offset: held.offset, fields: Default::default(), is_excluded: false };
     queue.learn(vec![as_read_before], |_, _, _| (), |_| ()).await.unwrap();
@@ -47,7 +47,7 @@ async fn a_record_that_the_leader_has_lost_sight_of_is_found_again() {
     let node = node_with(&["a"]).await;
     let first = take(&node.broker, 1).await.remove(0);
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
+    let queue = node.broker.queues.serve(shard, &group()).await.unwrap();
     queue.table.lock().settled(first.offset, 0);
     let found = take(&node.broker, 1).await.remove(0);
     assert_eq!((found.offset, found.delivery_count), (first.offset, 1));
@@ -57,7 +57,7 @@ async fn a_record_that_the_leader_has_lost_sight_of_is_found_again() {
 /// Retention removes the records below an offset.
 async fn trim(node: &Node, log_start: Offset) {
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
+    let queue = node.broker.queues.serve(shard, &group()).await.unwrap();
     let trim = Entry::Trim { log_start, now: 0 };
     queue.shard.propose(trim, bytes::Bytes::new()).await.unwrap();
 }

@@ -8,7 +8,6 @@ use crate::admin::Trim;
 use crate::forward::Component;
 use crate::queue::admin::seek::SeekPartition;
 use flotilla_machine::queue::parked::{Key, Verifier};
-use flotilla_store::NodeLevel;
 use flotilla_types::random::Seeded;
 use flotilla_types::record::field::DELIVER_AT_MS;
 use flotilla_types::{Clock, Random, TimestampMs};
@@ -41,14 +40,12 @@ struct History {
 }
 
 impl History {
-    async fn start(seed: u64, level: FeatureLevel) -> Self {
+    async fn start(seed: u64) -> Self {
         let mut config = config();
         config.queues.window = Some(2 + seed as usize % 5);
-        let store =
-            Node::new_store().with_level(NodeLevel::in_memory(LevelRange::up_to(level), FeatureLevel::BASE));
-        let node = Node::start_on(config, store).await;
+        let node = Node::start(config).await;
         node.topic("orders", 1, TopicSettings::default()).await;
-        let (random, case) = (Seeded::new(seed), format!("seed {seed}, level {level}"));
+        let (random, case) = (Seeded::new(seed), format!("seed {seed}"));
         let mut history =
             Self { node, random, order: Order::Log, jobs: Vec::new(), held: Vec::new(), log_start: 0, case };
         history.reorder([Order::Log, Order::Key, Order::Ranked][seed as usize % 3]).await;
@@ -269,8 +266,7 @@ impl History {
 async fn parked_jobs_keep_their_order_their_times_and_their_counts() {
     let mut parked = 0;
     for seed in 0..24 {
-        let mut history =
-            History::start(seed, if seed % 4 == 3 { FeatureLevel::V0_3 } else { FeatureLevel::V0_4 }).await;
+        let mut history = History::start(seed).await;
         for _ in 0..200 {
             history.step().await;
             parked += super::deep::parked(history.broker());

@@ -16,7 +16,6 @@ async fn start() -> Cluster {
         crate::admin::CreateTopic { replication_factor: 3, partition_count: PARTITIONS, ..create("orders") };
     let broker = cluster.broker(NodeId(1));
     broker.create_topic(&context(), create).await.unwrap();
-    until("the feature level", async || broker.core.has_queue_records()).await;
     configure(broker, Policy::default()).await;
     cluster
 }

@@ -1,15 +1,13 @@
-//! The record of a group: its independence of other topics, its migration, and outages of the controller.
+//! The record of a group: its independence of other topics, and outages of the controller.
 
 use super::*;
-use crate::membership::FeatureUpdate;
 use crate::testing::{Cluster, create, create_on};
-use flotilla_types::{FeatureLevel, LevelRange, NodeId};
+use flotilla_types::{LevelRange, NodeId};
 
 /// `orders` is on node 1, and `scratch` on node 3.
 pub(super) async fn two_topics() -> (Cluster, Arc<Broker>) {
     let cluster = Cluster::start(3, |_| ()).await;
     let broker = Arc::clone(cluster.broker(NodeId(1)));
-    until("the feature level", async || broker.core.has_queue_records()).await;
     create_on(&broker, create("orders"), vec![NodeId(1)]).await;
     create_on(&broker, create("scratch"), vec![NodeId(3)]).await;
     let request = batch(&topic(), &["a", "b"], None);
@@ -68,42 +66,4 @@ async fn a_partition_applies_the_changes_and_the_deletion_that_it_missed() {
     }
     tokio::time::sleep(SOON).await;
     assert!(broker.core.read_controller(|state| state.queue_groups().all().is_empty()).unwrap());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_group_from_level_15_migrates_with_its_definition_and_progress() {
-    let builds = [LevelRange::SUPPORTED, LevelRange::SUPPORTED, LevelRange::up_to(FeatureLevel::V0_2)];
-    let mut cluster = Cluster::start_builds(&builds.map(Some), |_| ()).await;
-    let broker = Arc::clone(cluster.broker(NodeId(1)));
-    until("the feature level", async || broker.core.has_level(FeatureLevel::V0_2)).await;
-    sweeps::fill(&cluster, &[Vec::new(), Vec::new(), Vec::new()]).await;
-    configure(&broker, Policy { lease_ms: 3_600_000, ..Policy::default() }).await;
-    filters::set(&broker, Setting::FairBy(Some(flotilla_types::Selector::Key))).await;
-    cluster.restart(NodeId(3), LevelRange::SUPPORTED).await;
-    let held = take(&broker, 2).await;
-    assert_eq!(settle(&broker, says(&held[0], Outcome::Acknowledge)).await, None);
-    let before = backlogs::pause(&broker, Some(broker.core.clock.wall() + backlogs::HOUR_MS)).await;
-    assert!(broker.core.queue_record(&group()).topics.is_empty());
-
-    until("the upgrade", async || {
-        broker.update_features(&context(), FeatureUpdate::Finalize { without: Vec::new() }).await.ok()
-    })
-    .await;
-    let is_migrated = async || {
-        let found = broker.get_queue_group(&context(), &group()).await.unwrap().unwrap();
-        assert_eq!(
-            (&found.policy, &found.settings, found.paused_until()),
-            (&before.policy, &before.settings, before.paused_until())
-        );
-        broker.core.has_queue_records()
-    };
-    until("the migration", is_migrated).await;
-    backlogs::pause(&broker, None).await;
-    let page = broker.list_jobs(&context(), &group(), &topic(), &ListJobs::default()).await.unwrap();
-    assert_eq!(
-        page.jobs.iter().map(|job| job.state).collect::<Vec<_>>(),
-        [JobState::Settled, JobState::Running, JobState::Waiting]
-    );
-    assert_eq!(take_now(&broker).await, [2]);
-    assert_eq!(settle(&broker, says(&held[1], Outcome::Acknowledge)).await, None);
 }

@@ -423,7 +423,6 @@ async fn settings_that_contradict_each_other_are_reported_with_the_group() {
 #[tokio::test(start_paused = true)]
 async fn a_group_delays_retention_by_at_most_max_retention_delay() {
     let node = Node::start(Config { retention_interval: Duration::from_secs(1), ..config() }).await;
-    node.await_level(flotilla_types::FeatureLevel::V0_2).await;
     node.topic("orders", 1, TopicSettings { max_retention_delay: Some(LONGER), ..by_time() }).await;
     configure(&node.broker, Policy::default()).await;
     append(&node, &[Vec::new(), Vec::new()]).await;

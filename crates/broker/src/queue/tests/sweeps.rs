@@ -6,12 +6,11 @@ use super::backlogs::{
 use super::leaders::leader_now;
 use super::*;
 use crate::admin::CreateTopic;
-use crate::queue::partition::read_queue;
 use crate::telemetry::metrics::SourceLabel;
 use crate::testing::{Cluster, create};
-use flotilla_machine::queue::{DEAD_MAX, Queue};
+use flotilla_machine::queue::DEAD_MAX;
 use flotilla_types::record::field::{DELIVER_AT_MS, EXPIRE_AT_MS};
-use flotilla_types::{Clock, FeatureLevel, LevelRange, NodeId};
+use flotilla_types::{Clock, LevelRange, NodeId};
 
 /// Creates the topic and the group, appends the records and returns the partition's leader.
 pub(super) async fn fill(cluster: &Cluster, records: &[Vec<u8>]) -> NodeId {
@@ -40,8 +39,6 @@ async fn records_expire_behind_a_backlog_that_exceeds_the_lease_table() {
         let stored = async || Some(summary(&node.broker).await.depth).filter(|depth| depth.archiving == 0);
         let depth = until("settled dead letters", stored).await;
         assert_eq!((depth.available, depth.delayed, depth.unscanned), (BACKLOG as u64, 2, 0));
-        let reach = read_queue(&first_shard(&node.broker), &group(), Queue::reach).unwrap();
-        assert!(reach < Offset(BACKLOG as u64), "a new leader need not release the backlog");
     }
 }
 
@@ -65,20 +62,18 @@ async fn records_expire_in_a_partition_that_no_worker_has_used() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_expire_after_a_restart_of_their_leader_at_either_feature_level() {
-    for build in [LevelRange::SUPPORTED, LevelRange::up_to(FeatureLevel::NODES)] {
-        let mut cluster = Cluster::start_builds(&[Some(build); 3], |_| ()).await;
-        let expires_at = cluster.clock(NodeId(1)).wall() + 30_000;
-        let expiring = timed(EXPIRE_AT_MS, expires_at);
-        let leader = fill(&cluster, &[expiring.clone(), Vec::new(), expiring]).await;
-        // Its worker disappears with the leader.
-        assert_eq!(offsets(&take(cluster.broker(leader), 1).await), [0]);
-        cluster.restart(leader, build).await;
-        let other = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
-        let stored = until_letters(cluster.broker(other), 2).await;
-        assert!(cluster.clock(other).wall() >= expires_at, "no record expires early");
-        assert!(stored.iter().all(|letter| letter.offset != Offset(1)), "{stored:?}");
-    }
+async fn records_expire_after_a_restart_of_their_leader() {
+    let mut cluster = Cluster::start(3, |_| ()).await;
+    let expires_at = cluster.clock(NodeId(1)).wall() + 30_000;
+    let expiring = timed(EXPIRE_AT_MS, expires_at);
+    let leader = fill(&cluster, &[expiring.clone(), Vec::new(), expiring]).await;
+    // Its worker disappears with the leader.
+    assert_eq!(offsets(&take(cluster.broker(leader), 1).await), [0]);
+    cluster.restart(leader, LevelRange::SUPPORTED).await;
+    let other = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
+    let stored = until_letters(cluster.broker(other), 2).await;
+    assert!(cluster.clock(other).wall() >= expires_at, "no record expires early");
+    assert!(stored.iter().all(|letter| letter.offset != Offset(1)), "{stored:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use super::*;
 use crate::groups::{Holder, cause};
 use crate::telemetry::metrics::OutcomeLabel;
 use crate::transactions::{GroupSettlements, InitProducer};
-use flotilla_types::{Action, FeatureLevel, ProducerStamp, Sequence, TransactionalId};
+use flotilla_types::{Action, ProducerStamp, Sequence, TransactionalId};
 use tokio::time::sleep;
 
 const NONE: [u64; 0] = [];
@@ -17,18 +17,13 @@ const TIMEOUT: Duration = Duration::from_secs(100);
 /// Longer than the default lease and the grace period of a new leader.
 const LEASE_OVER: Duration = Duration::from_secs(40);
 
-async fn init_at_any_level(broker: &Broker, name: &str) -> Holder {
+pub(super) async fn init(broker: &Broker, name: &str) -> Holder {
     let id = TransactionalId::new(name).unwrap();
     let request = InitProducer { id: id.clone(), timeout: Some(TIMEOUT), claim: None, request: 0 };
     let (producer, epoch) =
         until("a coordinator", async || broker.init_transactional(&context(), request.clone()).await.ok())
             .await;
     Holder { id, producer, epoch }
-}
-
-pub(super) async fn init(broker: &Broker, name: &str) -> Holder {
-    until("the feature level", async || broker.core.require_level(FeatureLevel::SETTLEMENTS).ok()).await;
-    init_at_any_level(broker, name).await
 }
 
 fn acks(deliveries: &[Delivery]) -> Vec<Settlement> {

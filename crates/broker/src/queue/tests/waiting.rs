@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 /// Workers that wait until something changes. Each answers whether it was woken for a record.
 async fn waiting(node: &Node, count: usize) -> JoinSet<Option<First>> {
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let queue = node.broker.queues.queue_partition(shard, &group(), true).await.unwrap();
+    let queue = node.broker.queues.pulled_partition(shard, &group(), false).await.unwrap();
     assert!(!node.broker.queues.has_records(&queue, Side::Stable).await.unwrap());
     let mut workers = JoinSet::new();
     for _ in 0..count {
@@ -21,7 +21,7 @@ async fn waiting(node: &Node, count: usize) -> JoinSet<Option<First>> {
 
 async fn notify_all(node: &Node) {
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    node.broker.queues.queue_partition(shard, &group(), false).await.unwrap().notify_all();
+    node.broker.queues.serve(shard, &group()).await.unwrap().notify_all();
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,7 +58,6 @@ async fn waiting_streams_do_not_wait_for_the_commits_of_each_other() {
     let cluster = leaders::start(&["a", "b", "c"]).await;
     let (leader, _) = leaders::leader_and_others(&cluster);
     let broker = cluster.broker(leader);
-    until("the feature level", async || broker.core.has_queue_records()).await;
     let held = take(broker, 3).await;
     let mut workers = JoinSet::new();
     for member in ["a", "b", "c"] {
@@ -97,7 +96,7 @@ async fn no_reader_spins_on_an_unreadable_partition_beside_an_empty_one() {
     node.produce(batch(&topic, &["a"], None)).await.unwrap();
     let shard = node.broker.routes().topics[&topic].partitions[0].shard;
     // The record is ready for delivery, but no cache has it.
-    let queue = node.broker.queues.queue_partition(shard, &group(), true).await.unwrap();
+    let queue = node.broker.queues.pulled_partition(shard, &group(), false).await.unwrap();
     assert!(node.broker.queues.has_records(&queue, Side::Stable).await.unwrap());
     let row = until("the index row", async || node.store.index_floor(shard, Offset(0)).unwrap()).await;
     node.store.set_damaged(shard, Damage::Entry(row.log_index), true);

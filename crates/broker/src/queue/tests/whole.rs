@@ -85,17 +85,15 @@ async fn a_queue_whose_jobs_all_fail_is_failing_and_only_readers_see_why() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stack_is_reported_apart_from_its_reason_from_level_17() {
-    for (level, stack) in [(FeatureLevel::V0_3, ""), (FeatureLevel::V0_4, STACK)] {
-        let node = node_at(level).await;
-        node.produce(batch(&topic(), &["a", "b"], None)).await.unwrap();
-        for (delivery, outcome) in take(&node.broker, 2).await.iter().zip([Outcome::Retry, Outcome::Reject]) {
-            fail(&node.broker, delivery, outcome).await;
-        }
-        let (job, letter) = (get(&node, 0).await, until_letters(&node.broker, 1).await.remove(0));
-        assert_eq!([job.last_error, job.stack, letter.reason, letter.stack], [ERROR, stack, ERROR, stack]);
-        assert_eq!(letters(&node.broker, "reason~send.py").await.unwrap().letters, []);
+async fn a_stack_is_reported_apart_from_its_reason() {
+    let node = node_after(Policy::default(), &[]).await;
+    node.produce(batch(&topic(), &["a", "b"], None)).await.unwrap();
+    for (delivery, outcome) in take(&node.broker, 2).await.iter().zip([Outcome::Retry, Outcome::Reject]) {
+        fail(&node.broker, delivery, outcome).await;
     }
+    let (job, letter) = (get(&node, 0).await, until_letters(&node.broker, 1).await.remove(0));
+    assert_eq!([job.last_error, job.stack, letter.reason, letter.stack], [ERROR, STACK, ERROR, STACK]);
+    assert_eq!(letters(&node.broker, "reason~send.py").await.unwrap().letters, []);
 }
 
 #[tokio::test(start_paused = true)]

@@ -100,7 +100,7 @@ pub struct TenantBreaker {
     pub pause_max: Duration,
 }
 
-/// Lets serde omit a field that older nodes do not send.
+/// Lets serde omit a field that has its default value.
 pub(in crate::queue) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

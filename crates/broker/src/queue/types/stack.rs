@@ -2,12 +2,10 @@
 //!
 //! The two share one size limit, so a stack needs no memory of its own. The APIs report them in separate fields.
 
-use super::request::Settlement;
-
 /// A noncharacter, which Unicode reserves for internal use.
 const SEPARATOR: char = '\u{FDD0}';
 
-/// The value of [`Settlement::reason`] for a failure with a stack.
+/// The value of [`Settlement::reason`](super::request::Settlement::reason) for a failure with a stack.
 pub fn with_stack(reason: String, stack: &str) -> String {
     if stack.is_empty() { reason } else { format!("{reason}{SEPARATOR}{stack}") }
 }
@@ -15,11 +13,4 @@ pub fn with_stack(reason: String, stack: &str) -> String {
 /// Returns the reason and the stack.
 pub(in crate::queue) fn split(text: &str) -> (&str, &str) {
     text.split_once(SEPARATOR).unwrap_or((text, ""))
-}
-
-/// For clusters below feature level 17, whose older nodes would report a stack as part of its reason.
-pub(in crate::queue) fn remove_stacks(settlements: &mut [Settlement]) {
-    for settlement in settlements {
-        settlement.reason.truncate(split(&settlement.reason).0.len());
-    }
 }

@@ -8,7 +8,7 @@ use crate::queue::backlog::{Admission, GAPS_MAX};
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::{QueuePartition, configure};
 use crate::queue::types::request::is_default;
-use crate::queue::types::run::{AHEAD_PIECES_MAX, RUNS_MAX, Run};
+use crate::queue::types::run::{RUNS_MAX, Run};
 use crate::queue::{Error, QueueManager};
 use flotilla_machine::queue::parked::{Job, Place};
 use flotilla_machine::queue::{Command, End, Outcome, Queue, Refusal, Settlement};
@@ -29,11 +29,11 @@ const PARKED_MAX: usize = 10_000;
 pub struct Cancelled {
     /// They will not be delivered.
     pub cancelled: u64,
-    /// A worker holds them. From feature level 16, this delivery is their last, as for the next ones.
+    /// A worker holds them. This delivery is their last, as for the next ones.
     pub leased: u64,
     /// An open transaction has a settlement for them.
     pub pending_commit: u64,
-    /// They are replayed dead letters, which cannot be cancelled below feature level 16.
+    /// Always 0. Nodes of 0.4.0 require the field.
     pub replayed: u64,
     /// They wait to be stored as dead letters.
     pub archiving: u64,
@@ -45,7 +45,6 @@ impl Cancelled {
         self.cancelled += other.cancelled;
         self.leased += other.leased;
         self.pending_commit += other.pending_commit;
-        self.replayed += other.replayed;
         self.archiving += other.archiving;
     }
 }
@@ -79,10 +78,6 @@ impl QueueManager {
         self.check_writable(shard)?;
         let queue = self.serve_jobs(shard, &group).await?;
         let start = queue.read_state(Queue::start)?;
-        let is_migrating = !queue.is_tracked() && self.has_level(flotilla_types::FeatureLevel::V0_3);
-        if is_migrating || queue.table.lock().awaits_claims(start, self.clock.monotonic()) {
-            return Err(Error::Unavailable("its leader does not know all leases yet".to_owned()));
-        }
         let end = queue.shard.progress().high_watermark;
         let (from, to) = range.map_or((start, end), |(from, to)| (from, to.min(end)));
         let mut expiring = Expiring { now: queue.now(), due: due.unwrap_or(0), jobs: BTreeMap::new() };
@@ -95,16 +90,11 @@ impl QueueManager {
             run.1 = run.1.min(searched);
             run.0 < run.1
         });
-        let is_replicated = queue.read_state(|state| {
-            parked.retain(|offset, _| state.parking().void_of(*offset).is_none());
-            state.parking().first().is_some()
-        })?;
+        queue.with_parking(|parking| parked.retain(|offset, _| parking.void_of(*offset).is_none()))?;
         queue.refuse_expiring(&expiring, searched, &parked, revoke_leases)?;
         let (dead, waiting): (Vec<Job>, Vec<Job>) =
             parked.into_values().partition(|job| job.place == Place::Dead);
-        // A job that is parked only on this node is counted as an open one.
-        let untaken: Vec<Offset> =
-            waiting.iter().map(|job| job.offset).filter(|_| validate_only && is_replicated).collect();
+        let untaken: Vec<Offset> = waiting.iter().map(|job| job.offset).filter(|_| validate_only).collect();
         if !validate_only {
             queue.take_jobs(waiting, Admission::Always).await?;
         }
@@ -278,29 +268,21 @@ impl QueuePartition {
     ) -> Result<(Cancelled, Option<Offset>), Error> {
         let mut held: BTreeSet<Offset> = self.table.lock().leased().collect();
         let (mut counts, mut ranges, mut stopped) = (Cancelled::default(), Vec::new(), None);
-        let is_limited = !validate_only && self.limits_gaps();
         self.read_state(|state| {
             held.extend(state.pending_offsets());
-            let capacity =
-                if is_limited { AHEAD_PIECES_MAX.saturating_sub(state.pieces()) } else { usize::MAX };
             for run in runs {
                 let parts = state.cancellable(*run, &held);
-                if !parts.is_empty() && ranges.len() >= capacity.min(RUNS_MAX) {
+                if !parts.is_empty() && ranges.len() >= RUNS_MAX {
                     stopped = Some(run.0);
                     break;
                 }
                 counts.add(count(state, *run, &parts, &held));
-                if state.tracking().is_none() {
-                    ranges.extend(parts);
-                } else if state.next_open(run.0) < run.1 {
+                if state.next_open(run.0) < run.1 {
                     // The partition knows the leases, and marks their records.
                     ranges.push(*run);
                 }
             }
         })?;
-        if ranges.is_empty() && stopped.is_some() {
-            return Err(too_many_ranges(self));
-        }
         if !validate_only && !ranges.is_empty() {
             let settled = self.settle_cancelled(ranges).await?;
             // A lease that was not committed yet has not protected its record.
@@ -431,18 +413,5 @@ fn count(state: &Queue, (from, to): Run, parts: &[Run], held: &BTreeSet<Offset>)
     let pending_commit = held().filter(|offset| state.pending(**offset).is_some()).count() as u64;
     let leased = held().count() as u64 - pending_commit;
     let archiving = state.records_between(from, to).filter(|record| record.dead.is_some()).count() as u64;
-    let replayed =
-        state.open_between(from, to).saturating_sub(cancelled + pending_commit + leased + archiving);
-    Cancelled { cancelled, leased, pending_commit, replayed, archiving }
-}
-
-fn too_many_ranges(queue: &QueuePartition) -> Error {
-    let message = format!(
-        "the settled records of group {} in partition {}/{} form {AHEAD_PIECES_MAX} ranges, which is the limit for a \
-         cancellation; repeat it when the workers have caught up, or finalize the upgrade",
-        queue.group, queue.place.topic, queue.place.partition
-    );
-    Error::remote(
-        Failure::new(Reason::QuotaExceeded, message).with("limit", AHEAD_PIECES_MAX).action(Action::Fail),
-    )
+    Cancelled { cancelled, leased, pending_commit, replayed: 0, archiving }
 }

@@ -17,7 +17,7 @@ impl QueueManager {
         group: &GroupId,
         filter: String,
     ) -> Result<Count, Error> {
-        let queue = self.serve(shard, group, false).await?;
+        let queue = self.serve(shard, group).await?;
         let (start, end) = (queue.read_state(Queue::start)?, queue.shard.progress().high_watermark);
         // A negated filter would not match the records that lack a field.
         let (all, searched) = queue.find_unsettled(&Match::All, (start, end)).await?;

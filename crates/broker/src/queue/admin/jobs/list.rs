@@ -35,8 +35,7 @@ impl QueuePartition {
         jobs: &mut Vec<Job>,
     ) -> Result<Offset, Error> {
         let _delivering = self.lock_backlog().await?;
-        let is_replicated = self.read_state(|state| state.parking().first().is_some())?;
-        let (parked, _) = self.parked_in(if is_replicated { &found.runs } else { &[] }, usize::MAX).await?;
+        let (parked, _) = self.parked_in(&found.runs, usize::MAX).await?;
         let now = self.now();
         let ahead = self.log_time_ahead(now);
         self.read_state(|state| {

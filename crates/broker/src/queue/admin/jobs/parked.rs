@@ -1,6 +1,4 @@
 //! Finds the jobs that the log alone would not show: parked ones, and those that retention has passed.
-//!
-//! Below feature level 17, a parked job is open in the replicated state, so a scan of the log finds it like any other.
 
 use super::selection::Match;
 use super::state::JobState;

@@ -158,7 +158,7 @@ impl QueueManager {
         } else if crate::queue::partition::read_queue(&led, group, |_| ()).is_none() {
             self.sync_group(shard, group).await?;
         }
-        let queue = self.queue_partition(shard, group, false).await?;
+        let queue = self.serve(shard, group).await?;
         queue.confirm_led().await?;
         Ok(queue)
     }

@@ -106,7 +106,7 @@ pub(super) struct Stored<'a> {
     pub offset: Offset,
     pub is_excluded: bool,
     pub is_uncommitted: bool,
-    /// Its row, if it is parked in the replicated state.
+    /// Its row, if it is parked.
     pub parked: Option<&'a parked::Job>,
     pub now: TimestampMs,
     /// How far the log time is ahead of `now`.

@@ -1,9 +1,9 @@
-//! Settlements in transactions on a cluster: lost requests, new leaders and older nodes.
+//! Settlements in transactions on a cluster: lost requests and new leaders.
 
 use super::*;
 use crate::queue::tests::backlogs::first_shard;
 use crate::queue::tests::leaders::{leader_and_others, leader_now, start};
-use crate::testing::{Cluster, Script, create};
+use crate::testing::Script;
 use flotilla_types::{LevelRange, NodeId};
 
 #[tokio::test(start_paused = true)]
@@ -62,17 +62,4 @@ async fn a_new_leader_withholds_a_pending_record_until_the_marker() {
             assert_eq!(take(broker, 1).await[0].delivery_count, 2, "{event}");
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn settlements_require_feature_level_9() {
-    let builds = [LevelRange::SUPPORTED, LevelRange::SUPPORTED, LevelRange::up_to(FeatureLevel::SCHEMAS)];
-    let cluster = Cluster::start_builds(&builds.map(Some), |_| ()).await;
-    let broker = cluster.broker(NodeId(1));
-    broker.create_topic(&context(), create("orders")).await.unwrap();
-    let holder = init_at_any_level(broker, "t").await;
-    let failure =
-        broker.add_settlements(&context(), &holder, &group(), Vec::new()).await.unwrap_err().describe();
-    assert_eq!(failure.reason, Reason::UnsupportedVersion);
-    assert!(failure.message.contains("feature level 9 is required"), "{failure:?}");
 }
