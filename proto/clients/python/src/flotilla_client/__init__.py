@@ -10,84 +10,7 @@ Durations are seconds or `datetime.timedelta`. Modules and names that start with
 from importlib import import_module as _import
 from typing import TYPE_CHECKING as _TYPE_CHECKING
 
-from ._blocking import (
-    Client,
-    Consumer,
-    Delivery,
-    Producer,
-    Queue,
-    Reader,
-    Receiver,
-    Transaction,
-    TransactionalProducer,
-    Worker,
-    connect,
-)
-from ._errors import (
-    AlreadyExistsError,
-    AuthenticationError,
-    ClosedError,
-    CorruptBatchError,
-    FencedError,
-    FlotillaError,
-    InvalidArgumentError,
-    NotFoundError,
-    OffsetConflictError,
-    OffsetOutOfRangeError,
-    PermissionDeniedError,
-    ThrottledError,
-    UnavailableError,
-    UnsupportedError,
-)
-from ._options import (
-    ClientOptions,
-    ConsumerOptions,
-    ProducerOptions,
-    QueueGroupOptions,
-    QueueOptions,
-    ReaderOptions,
-    ReceiverOptions,
-    ScheduleOptions,
-    TopicOptions,
-    TransactionOptions,
-    WorkerOptions,
-)
-from ._outcomes import Reject, Release, Retry
-from ._producer import partition_for
-from ._types import (
-    Cancellation,
-    Changed,
-    DeadLetter,
-    Effect,
-    EffectKind,
-    Job,
-    JobState,
-    JobStatus,
-    NewRecord,
-    QueueDeletion,
-    QueueDepth,
-    QueueGroup,
-    QueueOverview,
-    QueueState,
-    Rate,
-    Receipt,
-    Record,
-    Rescheduling,
-    Schedule,
-    Topic,
-    TopicPartition,
-)
-
-if _TYPE_CHECKING:
-    from . import aio
-else:
-
-    def __getattr__(name: str) -> object:
-        """Imports `aio` on first use, because importing asyncio is slow."""
-        if name != "aio":
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return _import(".aio", __name__)
-
+from . import _blocking, _errors, _options, _outcomes, _producer, _types
 
 __all__ = [
     "AlreadyExistsError",
@@ -153,3 +76,23 @@ __all__ = [
     "connect",
     "partition_for",
 ]
+
+# ruff: noqa: F403, F405
+if _TYPE_CHECKING:
+    from . import aio
+    from ._blocking import *
+    from ._errors import *
+    from ._options import *
+    from ._outcomes import *
+    from ._producer import *
+    from ._types import *
+else:
+    # Unlike the imports above, this adds only the names in `__all__`.
+    for _module in (_blocking, _errors, _options, _outcomes, _producer, _types):
+        globals().update({name: value for name, value in vars(_module).items() if name in __all__})
+
+    def __getattr__(name: str) -> object:
+        """Imports `aio` on first use, because importing asyncio is slow."""
+        if name != "aio":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return _import(".aio", __name__)

@@ -4,15 +4,7 @@ from collections.abc import Iterable
 
 from . import _check, _native
 from ._errors import FlotillaError, InvalidArgumentError
-from ._types import Confirm, DeadLetter, DeadLetterProgress, Effect, Job, JobPosition, Jobs, JobStatus, Receipt, Record
-
-
-def change(dry_run: bool, confirm: Confirm) -> dict[str, object]:
-    if isinstance(confirm, list | tuple) and all(isinstance(effect, Effect) for effect in confirm):
-        return {"dry_run": dry_run, "confirm": [effect.id for effect in confirm]}
-    if not isinstance(confirm, bool):
-        raise _check.wrong_type("confirm", confirm, "True, False or the effects of a dry run")
-    return {"dry_run": dry_run, "confirm": confirm}
+from ._types import DeadLetter, DeadLetterProgress, Job, JobPosition, Jobs, JobStatus, Receipt, Record
 
 
 def position(given: JobPosition) -> object:

@@ -6,6 +6,7 @@ import math
 import threading
 from collections.abc import Coroutine
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from . import _clock, _runtime
@@ -52,10 +53,7 @@ class Async(Mode):
     async def _sleep(self, signal: Signal, condition: Condition, timeout: float) -> None:
         sleepers = _runtime.dispatcher().sleepers
         sleeper = asyncio.get_running_loop().create_future()
-
-        def wake() -> None:
-            _wake_from_thread(sleeper)
-
+        wake = partial(_wake_from_thread, sleeper)
         signal.waiters[wake], sleepers[id(sleeper)] = True, sleeper
         try:
             if not condition():

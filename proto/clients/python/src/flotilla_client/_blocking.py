@@ -56,8 +56,6 @@ if TYPE_CHECKING:
 
 _R = TypeVar("_R", bound=Resource)
 _P = TypeVar("_P", bound=Poller)
-_W = TypeVar("_W", bound=ProducerCore | TransactionCore)
-_S = TypeVar("_S", bound=ReceiverCore | TransactionCore)
 
 
 def connect(endpoints: str | Iterable[str] | None = None, **options: Unpack[ClientOptions]) -> "Client":
@@ -69,20 +67,22 @@ def connect(endpoints: str | Iterable[str] | None = None, **options: Unpack[Clie
     return Client(Session(BLOCKING, endpoints, options))
 
 
-class _Closeable(Generic[_R]):
+class _Context(Generic[_R]):
     def __init__(self, core: _R) -> None:
         self._core = core
         complete(core.enter())
-
-    def close(self) -> None:
-        """Closes the object, as at the end of a `with` block. Closing it again has no effect."""
-        complete(self._core.close())
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         complete(self._core.close(error))
+
+
+class _Closeable(_Context[_R]):
+    def close(self) -> None:
+        """Closes the object, as at the end of a `with` block. Closing it again has no effect."""
+        complete(self._core.close())
 
 
 class Client(_Closeable[Session]):
@@ -183,15 +183,13 @@ class Client(_Closeable[Session]):
         self, topic: str, *, dry_run: bool = False, confirm: Confirm = False, **options: Unpack[TopicOptions]
     ) -> Topic:
         """Changes the given settings. Adding partitions changes the mapping of keys to partitions."""
-        return complete(self._core.call(
-            "update_topic", topic=topic, **_arguments.change(dry_run, confirm), **_check.keywords(options, TopicOptions)
-        ))
+        return complete(self._core.change("update_topic", dry_run, confirm, topic=topic, **_check.keywords(options, TopicOptions)))
 
     def delete_topic(
         self, topic: str, *, missing_ok: bool = False, dry_run: bool = False, confirm: Confirm = False
     ) -> Changed:
         """Deletes a topic and all its records. Its queue groups, dead letters, offsets and schedules need `confirm`."""
-        return complete(self._core.call("delete_topic", topic=topic, missing_ok=missing_ok, **_arguments.change(dry_run, confirm)))
+        return complete(self._core.change("delete_topic", dry_run, confirm, topic=topic, missing_ok=missing_ok))
 
     def list_offsets(self, topic: str, at: Literal["earliest", "latest"] | datetime = "latest") -> dict[int, int]:
         """Returns the offset in each partition at which a read-committed reader with this `start` would begin."""
@@ -207,12 +205,8 @@ class Client(_Closeable[Session]):
         **options: Unpack[QueueGroupOptions],
     ) -> QueueGroup:
         """Creates a queue group in these topics if necessary, and changes the given settings. See `QueueGroupOptions`."""
-        return complete(self._core.call(
-            "configure_queue_group",
-            topics=topics,
-            group=group,
-            **_arguments.change(dry_run, confirm),
-            **_check.keywords(options, QueueGroupOptions),
+        return complete(self._core.change(
+            "configure_queue_group", dry_run, confirm, topics=topics, group=group, **_check.keywords(options, QueueGroupOptions)
         ))
 
     def describe_queue_group(self, group: str) -> QueueGroup:
@@ -368,7 +362,7 @@ class Client(_Closeable[Session]):
 
     def delete_schedule(self, name: str, *, dry_run: bool = False, confirm: Confirm = False) -> Changed:
         """Deletes a schedule. Its records remain."""
-        return complete(self._core.call("delete_schedule", name=name, **_arguments.change(dry_run, confirm)))
+        return complete(self._core.change("delete_schedule", dry_run, confirm, name=name))
 
 
 class Queue:
@@ -383,8 +377,8 @@ class Queue:
         An existing one is not changed. A given setting that differs causes a warning, or `AlreadyExistsError` if jobs could be
         lost, repeated or reordered. A group that a worker has created gets the given settings.
         """
-        return complete(self._core.call(
-            "create_queue", name=self._name, **_arguments.change(dry_run, confirm), **_check.keywords(options, QueueOptions)
+        return complete(self._core.change(
+            "create_queue", dry_run, confirm, name=self._name, **_check.keywords(options, QueueOptions)
         ))
 
     def send(
@@ -444,7 +438,7 @@ class Queue:
 
     def purge(self, *, dry_run: bool = False, confirm: Confirm = False) -> Changed:
         """Skips all unsettled jobs, including delayed and retrying ones. Dead letters and other groups are not affected."""
-        return complete(self._core.call("purge_queue", name=self._name, **_arguments.change(dry_run, confirm)))
+        return complete(self._core.change("purge_queue", dry_run, confirm, name=self._name))
 
     def delete(
         self, *, force: bool = False, missing_ok: bool = False, dry_run: bool = False, confirm: Confirm = False
@@ -453,14 +447,10 @@ class Queue:
 
         Without `force`, it fails while the queue has workers or running jobs.
         """
-        return complete(self._core.call(
-            "delete_queue", name=self._name, force=force, missing_ok=missing_ok, **_arguments.change(dry_run, confirm)
-        ))
+        return complete(self._core.change("delete_queue", dry_run, confirm, name=self._name, force=force, missing_ok=missing_ok))
 
 
-class _Sender(_native.Sender, Generic[_W]):
-    _core: _W
-
+class _Sender(_native.Sender, _Context[_R]):
     def send(
         self,
         topic: str,
@@ -519,7 +509,12 @@ class Producer(_Closeable[ProducerCore], _Sender[ProducerCore]):
 
         After `timeout`, it raises the built-in `TimeoutError`, and the producer continues to send.
         """
-        complete(self._core.flush(_check.timeout(timeout)))
+        deadline = deadline_in(_check.timeout(timeout))
+        try:
+            if not self._core.session.is_disconnected:
+                complete(self._core.request("flush", deadline=deadline))
+        except TimeoutError:
+            raise TimeoutError("some records are not acknowledged yet; the producer is still sending them") from None
 
 
 class Delivery:
@@ -571,11 +566,11 @@ class Reader(_Records[ReaderCore]):
 
     def positions(self) -> dict[int, int]:
         """Returns the next offset of each partition, which can be the `start` of a later reader."""
-        return self._core.positions()
+        return self._core.query("positions")
 
     def at_end(self) -> bool:
         """Returns whether a reader with `until_end` has returned all its records. `poll` then no longer waits."""
-        return self._core.at_end()
+        return self._core.query("at_end")
 
 
 class Consumer(_Records[ConsumerCore]):
@@ -626,9 +621,7 @@ class Worker:
         self._core.stop()
 
 
-class _Settler(Generic[_S]):
-    _core: _S
-
+class _Settler(_Context[_R]):
     def ack(self, jobs: Jobs) -> None:
         """Acknowledges one job or several."""
         complete(self._core.call("settle", jobs=_arguments.leases(jobs), outcome="ack"))
@@ -689,10 +682,6 @@ class Transaction(_Sender[TransactionCore], _Settler[TransactionCore]):
     The jobs can be from a receiver or a handler of the same client. An abort fails the attempts of those that it has settled.
     """
 
-    def __init__(self, core: TransactionCore) -> None:
-        self._core = core
-        complete(core.enter())
-
     def commit(self) -> None:
         """Waits for all records and commits. After an error, the transaction is aborted unless `outcome_unknown` is set.
 
@@ -703,12 +692,6 @@ class Transaction(_Sender[TransactionCore], _Settler[TransactionCore]):
     def abort(self) -> None:
         """Discards the transaction. Aborting it again has no effect."""
         complete(self._core.end("abort"))
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        complete(self._core.exit(error))
 
 
 if not TYPE_CHECKING:

@@ -4,6 +4,7 @@ import itertools
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
+from typing import Any
 
 from . import _check, _runtime
 from ._errors import ClosedError, FlotillaError
@@ -68,17 +69,15 @@ class ReaderCore(Poller):
 
     def __init__(self, session: Session, topic: str, options: ReaderOptions) -> None:
         super().__init__(session, {**_check.keywords(options, ReaderOptions), "topic": topic})
-        self._last: tuple[dict[int, int], bool] | None = None
+        self._last: dict[str, object] = {}
         session.resources.add(self)
 
-    def positions(self) -> dict[int, int]:
-        return self._last[0] if self._last else self.handle.call("positions")
-
-    def at_end(self) -> bool:
-        return self._last[1] if self._last else self.handle.call("at_end")
+    def query(self, method: str) -> Any:
+        """Once the reader is closed, returns the last result."""
+        return self._last[method] if self._last else self.handle.call(method)
 
     async def _close(self, cause: BaseException | None) -> None:
-        self._last = self.positions(), self.at_end()
+        self._last = {method: self.query(method) for method in ("positions", "at_end")}
         await super()._close(cause)
 
 
@@ -149,7 +148,6 @@ class ReceiverCore(Resource):
         await mode.wait(self.handle.call("open"))
         deadline = deadline_in(None if timeout is None else max(timeout, _RECEIVE_WAIT_MIN))
         try:
-            jobs: list[Job] = await mode.wait(self.handle.call("receive", {"max_jobs": max_jobs}), deadline)
+            return await mode.wait(self.handle.call("receive", {"max_jobs": max_jobs}), deadline)
         except TimeoutError:
             return []
-        return jobs

@@ -8,9 +8,9 @@ import inspect
 import math
 import queue
 import threading
-from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _check, _clock, _runtime
@@ -25,6 +25,7 @@ Condition = Callable[[], object]
 # A signal does not interrupt the wait for a native call, so the main thread wakes this often.
 _MAIN_THREAD_WAIT_MAX = 0.05
 _WAIT_MAX = 3600
+_PLAIN_FUNCTION = "a plain function; use flotilla_client.aio for coroutine functions"
 
 
 class NotAwaitedError(TypeError):
@@ -49,7 +50,9 @@ def deadline_in(timeout: float | None) -> float:
     return math.inf if timeout is None else _clock.monotonic() + timeout
 
 
-class Mode(ABC):
+class Mode:
+    """Waits by blocking the thread. The asyncio API has a subclass."""
+
     async def until(self, signal: Signal, condition: Condition, timeout: float | None = None) -> bool:
         """Waits for a condition whose changes `signal` announces. Returns False after the timeout."""
         deadline = deadline_in(timeout)
@@ -67,41 +70,11 @@ class Mode(ABC):
                 inspect.signature(function, follow_wrapped=False).bind(*parameters)
         except TypeError as error:
             raise TypeError(f"{what} cannot be called as {what}({', '.join(parameters)}): {error}") from None
+        if self is BLOCKING and inspect.iscoroutinefunction(function):
+            raise _check.wrong_type(what, function, _PLAIN_FUNCTION)
 
-    @abstractmethod
     async def wait(self, call: Any, deadline: float = math.inf) -> Any:
         """Returns the result of a native method. An interruption cancels it, and so does `TimeoutError` at the deadline."""
-
-    @abstractmethod
-    def caller(self) -> object:
-        """Returns the current thread or task."""
-
-    @abstractmethod
-    async def resolve(self, result: object) -> object:
-        """Completes the call of a callback that has returned `result`, and returns its value."""
-
-    @abstractmethod
-    async def checkpoint(self) -> None:
-        """Lets other tasks run, and a cancellation arrive, in a loop that may never wait."""
-
-    @abstractmethod
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
-        """Runs application code concurrently. Returns its task if it can be cancelled."""
-
-    @abstractmethod
-    async def _sleep(self, signal: Signal, condition: Condition, timeout: float) -> None:
-        """Waits for one notification, unless the condition holds once the waiter is registered."""
-
-
-class Blocking(Mode):
-    _EXPECTED = "a plain function; use flotilla_client.aio for coroutine functions"
-
-    def check_callback(self, what: str, function: object, *parameters: str) -> None:
-        super().check_callback(what, function, *parameters)
-        if inspect.iscoroutinefunction(function):
-            raise _check.wrong_type(what, function, self._EXPECTED)
-
-    async def wait(self, call: Any, deadline: float = math.inf) -> Any:
         if type(call) is not Call:
             return call
         longest = _MAIN_THREAD_WAIT_MAX if threading.get_ident() == threading.main_thread().ident else _WAIT_MAX
@@ -114,26 +87,28 @@ class Blocking(Mode):
             call.cancel()
 
     async def resolve(self, result: object) -> object:
+        """Completes the call of a callback that has returned `result`, and returns its value."""
         if inspect.iscoroutine(result):
             result.close()
-            raise NotAwaitedError(f"the callback returned a coroutine, expected {self._EXPECTED}")
+            raise NotAwaitedError(f"the callback returned a coroutine, expected {_PLAIN_FUNCTION}")
         return result
 
     def caller(self) -> object:
+        """Returns the current thread or task."""
         return threading.current_thread()
 
     async def checkpoint(self) -> None:
-        pass
+        """Lets other tasks run, and a cancellation arrive, in a loop that may never wait."""
 
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> None:
+    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
+        """Runs application code concurrently. Returns its task if it can be cancelled."""
         threading.Thread(target=complete, args=(coroutine,), name="flotilla-handler", daemon=True).start()
+        return None
 
     async def _sleep(self, signal: Signal, condition: Condition, timeout: float) -> None:
+        """Waits for one notification, unless the condition holds once the waiter is registered."""
         woken: queue.SimpleQueue[None] = queue.SimpleQueue()
-
-        def wake() -> None:
-            woken.put(None)
-
+        wake = partial(woken.put, None)
         signal.waiters[wake] = True
         try:
             if not condition():
@@ -143,7 +118,7 @@ class Blocking(Mode):
             signal.waiters.pop(wake, None)
 
 
-BLOCKING = Blocking()
+BLOCKING = Mode()
 
 
 def complete(coroutine: Coroutine[Any, Any, T]) -> T:

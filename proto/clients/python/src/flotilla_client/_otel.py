@@ -12,7 +12,7 @@ from opentelemetry.propagators.textmap import TextMapPropagator
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from ._runtime import log
-from ._types import Record, Span
+from ._types import Job, Record, Span
 
 _W3C = TraceContextTextMapPropagator()
 _TRACER = trace.get_tracer("flotilla_client")
@@ -68,7 +68,7 @@ def record(span: Span) -> None:
 
 
 @contextmanager
-def process_span(job: Record, attempt: int | None) -> Iterator[None]:
+def process_span(job: Record) -> Iterator[None]:
     """Restores the record's context. Without one, the span starts a trace."""
     attributes: dict[str, str | int] = {
         "messaging.system": "flotilla",
@@ -78,8 +78,8 @@ def process_span(job: Record, attempt: int | None) -> Iterator[None]:
         "messaging.destination.partition.id": str(job.partition),
         "messaging.flotilla.offset": job.offset,
     }
-    if attempt is not None:
-        attributes["messaging.flotilla.attempt"] = attempt
+    if isinstance(job, Job):
+        attributes["messaging.flotilla.attempt"] = job.attempt
     if job._group:
         attributes["messaging.consumer.group.name"] = job._group
     if correlation_id := job.header("correlation-id"):
@@ -88,7 +88,14 @@ def process_span(job: Record, attempt: int | None) -> Iterator[None]:
         except UnicodeDecodeError:
             text = correlation_id.hex()
         attributes["messaging.message.conversation_id"] = text[:_CORRELATION_ID_MAX]
-    token = context.attach(parent := _extract(job.headers))
+    # The span in which a worker runs must not become the parent of all its jobs.
+    extracted = trace.set_span_in_context(trace.INVALID_SPAN)
+    carrier = {name: value.decode(errors="replace") for name, value in reversed(job.headers)}
+    try:
+        extracted = _propagator_getter()().extract(carrier, extracted)
+    except Exception as error:
+        _warn(error)
+    token = context.attach(parent := _W3C.extract(carrier, extracted))
     try:
         with _TRACER.start_as_current_span(f"process {job.topic}", parent, trace.SpanKind.CONSUMER, attributes) as span:
             try:
@@ -98,17 +105,6 @@ def process_span(job: Record, attempt: int | None) -> Iterator[None]:
                 raise
     finally:
         context.detach(token)
-
-
-def _extract(headers: Sequence[tuple[str, bytes]]) -> context.Context:
-    # The span in which a worker runs must not become the parent of all its jobs.
-    extracted = trace.set_span_in_context(trace.INVALID_SPAN)
-    carrier = {name: value.decode(errors="replace") for name, value in reversed(headers)}
-    try:
-        extracted = _propagator_getter()().extract(carrier, extracted)
-    except Exception as error:
-        _warn(error)
-    return _W3C.extract(carrier, extracted)
 
 
 @cache

@@ -77,14 +77,6 @@ class ProducerCore(Resource):
 
     kind = "producer"
 
-    async def flush(self, timeout: float | None) -> None:
-        if self.session.is_disconnected:
-            return
-        try:
-            await self.request("flush", deadline=deadline_in(timeout))
-        except TimeoutError:
-            raise TimeoutError("some records are not acknowledged yet; the producer is still sending them") from None
-
     async def _close(self, cause: BaseException | None) -> None:
         self.closed = True
         try:
@@ -119,10 +111,10 @@ class TransactionCore(Resource):
         self._is_decided = True
         await self.request(method)
 
-    async def exit(self, cause: BaseException | None) -> None:
+    async def close(self, cause: BaseException | None = None) -> None:
         """Ends a `with` block."""
-        if cause:
-            await self.close(cause)
+        if cause is not None:
+            await super().close(cause)
         elif not self._is_decided:
             await self.end("commit")
 

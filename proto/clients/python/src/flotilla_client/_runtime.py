@@ -3,14 +3,13 @@
 import contextvars
 import functools
 import logging
-import os
 import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from . import _native, _tracing
+from . import _clock, _native, _tracing
 from ._errors import UnsupportedError
 
 if TYPE_CHECKING:
@@ -20,6 +19,8 @@ T = TypeVar("T")
 
 # Python runs a signal handler only when the main thread wakes, and another thread may have received the signal.
 SIGNAL_CHECK_INTERVAL = 1
+# Exceeds the resolution of the monotonic clock on every platform.
+_TICK = 0.05
 _UNPATCHED_MODULES = ("threading", "thread", "socket", "select", "selectors", "queue")
 
 log = logging.getLogger("flotilla_client")
@@ -81,8 +82,16 @@ def dispatcher() -> Dispatcher:
 _dispatcher = functools.cache(Dispatcher)
 
 
-def check_patches() -> None:
-    """The native module blocks in C, which would block all green threads."""
+def check_supported() -> None:
+    """Refuses a frozen clock, and green threads, which the native module would all block."""
+    started = _clock.monotonic()
+    _clock.sleep(0)
+    if _clock.monotonic() <= started:
+        _clock.sleep(_TICK)
+    if _clock.monotonic() <= started:
+        raise UnsupportedError(
+            "the monotonic clock is frozen, so no timeout would elapse; with libfaketime, set FAKETIME_DONT_FAKE_MONOTONIC=1"
+        )
     for library, module, query in (("gevent", "monkey", "is_module_patched"), ("eventlet", "patcher", "is_monkey_patched")):
         is_patched = getattr(sys.modules.get(f"{library}.{module}"), query, None)
         if is_patched and any(map(is_patched, _UNPATCHED_MODULES)):
@@ -103,12 +112,8 @@ def bound(variable: contextvars.ContextVar[T], value: T) -> Iterator[None]:
         variable.set(previous)  # `reset` would raise if the garbage collector ends an abandoned coroutine.
 
 
-def _after_fork() -> None:
+def after_fork() -> None:
     global _creation
     _native.forked()
     _creation = threading.RLock()
     _dispatcher.cache_clear()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)

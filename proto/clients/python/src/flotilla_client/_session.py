@@ -1,27 +1,38 @@
-"""A client, and the lifetime of everything that it creates."""
+"""A client, and the lifetime of everything that it creates, up to the end of the process."""
 
 import _thread
+import atexit
 import functools
 import math
 import os
+import signal
 import sys
 import threading
 import weakref
+from collections import deque
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, ClassVar
 
-from . import _check, _clock, _exit, _native, _runtime, _tracing
+from . import _check, _native, _runtime, _tracing
 from ._errors import ClosedError
 from ._modes import BLOCKING, Mode, Signal, complete, deadline_in
 from ._options import ClientOptions
 from ._runtime import log
+from ._types import Confirm, Effect
 
 # How long a step of closing waits for an unavailable cluster.
 CLOSE_TIMEOUT = 10.0
 # The client whose `close` has invoked the current code.
 _CLOSING: ContextVar[object] = ContextVar("flotilla_closing", default=None)
+_FAILURE = 1
+# Follows the finalizers of multiprocessing's own queues and temporary files.
+_LAST_PRIORITY = -1000
+# The write end of the pipe that reports signals in a daemonic process.
+_signals: int | None = None
+# The latest closed clients with a failed send that the application had not seen.
+_lossy: deque[_native.Handle] = deque(maxlen=1000)
 
 
 def flush_timeout(cause: BaseException | None) -> float | None:
@@ -105,8 +116,7 @@ class Session(Resource):
     usage: weakref.ref[Usage]
 
     def __init__(self, mode: Mode, endpoints: str | Iterable[str] | None, options: ClientOptions) -> None:
-        _clock.check_running()
-        _runtime.check_patches()
+        _runtime.check_supported()
         environment = {name: os.environ[name] for name in os.environ if name.startswith(("FLOTILLA_", "XDG_CONFIG_HOME"))}
         arguments = {**_check.keywords(options, ClientOptions), "endpoints": endpoints, "environment": environment}
         self.session, self.mode = self, mode
@@ -119,6 +129,14 @@ class Session(Resource):
         self._first_closer = threading.Lock()
         self._became_closed = Signal()
         _connected_sessions().add(self)
+
+    async def change(self, method: str, dry_run: bool, confirm: Confirm, /, **arguments: object) -> Any:
+        """Calls a method whose effects may need a confirmation."""
+        if isinstance(confirm, list | tuple) and all(isinstance(effect, Effect) for effect in confirm):
+            return await self.call(method, dry_run=dry_run, confirm=[effect.id for effect in confirm], **arguments)
+        if not isinstance(confirm, bool):
+            raise _check.wrong_type("confirm", confirm, "True, False or the effects of a dry run")
+        return await self.call(method, dry_run=dry_run, confirm=confirm, **arguments)
 
     async def _close(self, cause: BaseException | None) -> None:
         failure: BaseException | None = None
@@ -163,12 +181,25 @@ class Session(Resource):
             self.handle.disconnect()
             _runtime.dispatcher().drain()
             _connected_sessions().discard(self)
-            _exit.watch(self.handle)
+            if self.handle.unseen_failure():
+                _lossy.append(self.handle)
 
 
 @functools.cache
 def _connected_sessions() -> set[Session]:
-    _exit.install(_close_at_exit, _flush_before_termination)
+    """The first call installs the exit handlers."""
+    multiprocessing = sys.modules.get("multiprocessing")
+    if multiprocessing and multiprocessing.parent_process():
+        # Such a process can end without running atexit handlers.
+        from multiprocessing.util import Finalize
+
+        Finalize(None, _close_at_exit, exitpriority=0)
+        Finalize(None, _fail_if_lost, exitpriority=_LAST_PRIORITY)
+        if multiprocessing.current_process().daemon:
+            _flush_on_sigterm()
+    else:
+        atexit.register(_fail_if_lost, after_finalization=True)
+    atexit.register(_close_at_exit)
     return set()
 
 
@@ -189,13 +220,69 @@ def _close_unattended(session: Session, cause: BaseException) -> None:
     complete(session.close(cause))
 
 
-def _flush_before_termination() -> None:
-    deadline = deadline_in(CLOSE_TIMEOUT)
-    try:
-        for session in list(_connected_sessions()):
-            complete(BLOCKING.wait(session.handle.call("drain"), deadline))
-    except TimeoutError:
-        log.error("the process was terminated before its records were acknowledged")
+def _fail_if_lost(after_finalization: bool = False) -> None:
+    """Fails the process if a record was lost without the application's knowledge."""
+    if not (error := next(filter(None, map(_native.Handle.unseen_failure, _lossy.copy())), None)):
+        return
+    log.error("exiting with code %d, because a record was not stored: %s", _FAILURE, error)
+    if after_finalization:
+        # An atexit handler cannot set the exit code. One of the C library can, after Python has flushed its files.
+        with suppress(AttributeError, ImportError, OSError, TypeError):
+            import ctypes
+
+            libc = ctypes.CDLL(None)
+            if libc["__cxa_atexit"](libc["_exit"], ctypes.c_void_p(_FAILURE), None) == 0:
+                return
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(AttributeError, OSError, ValueError):
+            stream.flush()
+    os._exit(_FAILURE)
+
+
+def _flush_on_sigterm() -> None:
+    """A pool ends its processes with SIGTERM, also after their tasks have succeeded.
+
+    A thread handles the signal, because the main thread may be blocked.
+    """
+    global _signals
+    is_main = threading.current_thread() is threading.main_thread()
+    if os.name != "posix" or not is_main or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
+        return
+    received, _signals = os.pipe()
+    os.set_blocking(_signals, False)
+    if (previous := signal.set_wakeup_fd(_signals, warn_on_full_buffer=False)) != -1:
+        signal.set_wakeup_fd(previous)
+
+    def run() -> None:
+        while signal.SIGTERM not in os.read(received, 64) or signal.getsignal(signal.SIGTERM) is not on_sigterm:
+            pass
+        try:
+            deadline = deadline_in(CLOSE_TIMEOUT)
+            for session in list(_connected_sessions()):
+                complete(BLOCKING.wait(session.handle.call("drain"), deadline))
+        except TimeoutError:
+            log.error("the process was terminated before its records were acknowledged")
+        finally:
+            os._exit(128 + signal.SIGTERM)
+
+    threading.Thread(target=run, name="flotilla-sigterm", daemon=True).start()
+    signal.signal(signal.SIGTERM, on_sigterm)
+    os.register_at_fork(after_in_child=_restore_sigterm)
+
+
+def on_sigterm(number: int, _frame: object) -> None:
+    """Also reports the signal, because an event loop may have replaced the wakeup descriptor."""
+    if _signals is not None:
+        with suppress(OSError):
+            os.write(_signals, bytes([number]))
+
+
+def _restore_sigterm() -> None:
+    """A forked child must not report its signals to its parent's thread."""
+    if (previous := signal.set_wakeup_fd(-1)) != _signals:
+        signal.set_wakeup_fd(previous)
+    if signal.getsignal(signal.SIGTERM) is on_sigterm:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 _paused: list[object] = []
@@ -208,6 +295,7 @@ def _before_fork() -> None:
 
 def _after_fork_in_child() -> None:
     """The child has its own clients and exit handlers."""
+    _runtime.after_fork()
     _paused.clear()
     _connected_sessions.cache_clear()
 

@@ -38,8 +38,8 @@ def record(span: object) -> None:
         otel.record(span)
 
 
-def process_span(job: Any, headers: Sequence[tuple[str, bytes]], attempt: int | None = None) -> AbstractContextManager[None]:
+def process_span(job: Any, headers: Sequence[tuple[str, bytes]]) -> AbstractContextManager[None]:
     if (headers or "opentelemetry.trace" in sys.modules) and (otel := _otel()) and (headers or otel.has_sdk()):
-        span: AbstractContextManager[None] = otel.process_span(job, attempt)
+        span: AbstractContextManager[None] = otel.process_span(job)
         return span
     return _NO_SPAN

@@ -35,8 +35,6 @@ JobState = Literal[
 QueueState = Literal["idle", "active", "paused", "failing", "unspecified"]
 EffectKind = Literal["topic", "records", "queue", "jobs", "dead_letters", "offsets", "schedule", "protection", "unspecified"]
 
-ROUTING_KEY = "routing-key"
-
 
 def address_of(job: "Receipt | Record | JobStatus") -> str:
     return f"{job.topic}/{job.partition}@{job.offset}"
@@ -137,7 +135,7 @@ class Record:
     @property
     def routing_key(self) -> str | None:
         """The routing key, or None."""
-        value = self.header(ROUTING_KEY)
+        value = self.header("routing-key")
         return None if value is None else value.decode(errors="replace")
 
     def process_span(self) -> AbstractContextManager[None]:
@@ -168,10 +166,6 @@ class Job(Record):
     def cancel_requested(self) -> bool:
         """Whether the job has been cancelled, so its handler may stop. Any outcome except an acknowledgement cancels it."""
         return self._lease.is_cancelled
-
-    def process_span(self) -> AbstractContextManager[None]:
-        """Runs a `with` block in a span, in the job's OpenTelemetry context. A worker does this for its handler."""
-        return _tracing.process_span(self, self.headers, self.attempt)
 
 
 Jobs = Job | Iterable[Job]

@@ -12,7 +12,6 @@ A message is a job whose value is the body, and whose key is the task's ID. Its 
 # mypy: allow-subclassing-any, disable-error-code="import-not-found,import-untyped"
 
 import itertools
-import logging
 import os
 import re
 import socket
@@ -42,13 +41,12 @@ from . import (
     connect,
 )
 from ._clock import monotonic
+from ._runtime import log
 from ._session import CLOSE_TIMEOUT
 
 __all__ = ["Transport"]
 
 TRANSPORT_ALIASES["flotilla"] = f"{__name__}:Transport"
-
-_log = logging.getLogger("flotilla_client")
 
 _ENVELOPE, _PRIORITY = "celery", "priority"
 _OPTIONS = {*ClientOptions.__annotations__, "endpoints", "delivery_timeout", "queue_options"}
@@ -143,7 +141,7 @@ class _Subscription:
             self._has_outcomes.notify()
         self._settler.join(CLOSE_TIMEOUT)
         if self._settler.is_alive():
-            _log.warning(
+            log.warning(
                 "tasks of queue %s may run again: their outcomes were not stored within %d s", self.queue, CLOSE_TIMEOUT
             )
         self._receiver.close()
@@ -236,7 +234,7 @@ class _Subscription:
                 try:
                     calls[outcome](jobs)
                 except (FencedError, UnavailableError) as error:
-                    _log.warning("a task of queue %s may run again: %s", self.queue, error)
+                    log.warning("a task of queue %s may run again: %s", self.queue, error)
 
 
 class Channel(virtual.Channel):
@@ -277,9 +275,10 @@ class Channel(virtual.Channel):
                 "name the queue in the task's route"
             )
         body, producer = message.pop("body"), self.connection.producer()
+        key = str(headers["id"]) if "id" in headers else None
         for queue in queues:
             fields = {_ENVELOPE: json.dumps(message), _PRIORITY: str(self._get_message_priority(message))}
-            delivery = producer.send(queue, body, key=_task_id(headers), headers=fields, delay=_delay(headers.get("eta")))
+            delivery = producer.send(queue, body, key=key, headers=fields, delay=_delay(headers.get("eta")))
             delivery.result(options.get("confirm_timeout") or options.get("timeout"))
 
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
@@ -327,7 +326,7 @@ class Channel(virtual.Channel):
                 envelope["headers"]["eta"] = datetime.now(UTC).isoformat()
             message = self.Message(envelope | {"body": job.value or b""}, channel=self)
         except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
-            _log.warning("dead-lettering %s, which is not a Celery message", job.address)
+            log.warning("dead-lettering %s, which is not a Celery message", job.address)
             subscription.settle(job, "invalid")
             return
         if no_ack:
@@ -466,10 +465,6 @@ def _connect(settings: Any) -> Client:
     options: dict[str, Any] = {"connect_timeout": settings.connect_timeout} if settings.connect_timeout else {}
     options |= {name: given[name] for name in given.keys() & ClientOptions.__annotations__.keys()}
     return connect(",".join(filter(None, hosts)) or given.get("endpoints"), **options)
-
-
-def _task_id(headers: Mapping[str, Any]) -> str | None:
-    return str(headers["id"]) if "id" in headers else None
 
 
 def _delay(eta: str | None) -> float | None:

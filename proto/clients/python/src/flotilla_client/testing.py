@@ -138,11 +138,14 @@ class DevServer:
                 )
             except OSError as error:
                 raise UnavailableError(f"cannot run {self._program}: {error.strerror}") from None
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         deadline = _clock.monotonic() + self._timeout
         while (code := process.poll()) is None and _clock.monotonic() < deadline:
             addresses = dict(re.findall(r"^ +(clients|http) +(\S+)\n", log.read_text("utf-8", "replace"), re.MULTILINE))
-            if len(addresses) == 2 and _is_ready(addresses["http"]):
-                return str(addresses["clients"])
+            if len(addresses) == 2:
+                with suppress(OSError, HTTPException):
+                    opener.open(f"{addresses['http']}/readyz", timeout=1).close()
+                    return str(addresses["clients"])
             _clock.sleep(_POLL_INTERVAL)
         defect = f"was not ready within the timeout of {self._timeout} s" if code is None else f"exited with code {code}"
         lines = log.read_text("utf-8", "replace").splitlines()[-_LOG_LINES:]
@@ -158,11 +161,3 @@ def _find(program: str | os.PathLike[str] | None) -> str:
         raise NotFoundError("flotilla-server is not on the PATH; install it, set FLOTILLA_SERVER to its path, or pass program")
     source = "FLOTILLA_SERVER" if program is None else "program"
     raise NotFoundError(f"{source} is {name!r}, expected the path of the executable flotilla-server")
-
-
-def _is_ready(url: str) -> bool:
-    try:
-        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{url}/readyz", timeout=1).close()
-    except (OSError, HTTPException):
-        return False
-    return True

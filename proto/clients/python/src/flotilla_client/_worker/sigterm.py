@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from .. import _exit
+from .._session import on_sigterm
 
 _callbacks: list[Callable[[], None]] = []
 # The process to which they belong.
@@ -20,11 +20,11 @@ def handled_by(callback: Callable[[], None]) -> Iterator[None]:
     global _previous, _owner
     is_main = threading.current_thread() is threading.main_thread()
     current = signal.getsignal(signal.SIGTERM)
-    if not is_main or current not in (signal.SIG_DFL, _exit.on_sigterm, _handle):
+    if not is_main or current not in (signal.SIG_DFL, on_sigterm, _handle):
         yield
         return
     if current is not _handle:
-        _previous = _exit.on_sigterm if current is _exit.on_sigterm else signal.SIG_DFL
+        _previous = on_sigterm if current is on_sigterm else signal.SIG_DFL
     if _owner != os.getpid():
         _owner = os.getpid()
         _callbacks.clear()
