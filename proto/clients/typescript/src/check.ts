@@ -4,6 +4,7 @@ import { inspect } from "node:util";
 import { invalid } from "./errors.js";
 
 export const DAY_MS = 86_400_000;
+const namesOf = new Map<string, Set<string>>();
 
 export function that(name: string, value: unknown, isValid: boolean, expected: string): void {
   if (isValid) return;
@@ -19,25 +20,18 @@ export function callback(name: string, value: unknown): void {
   that(name, value, typeof value === "function", "a function");
 }
 
-/** Like the functions below, this accepts `undefined`. */
+/** Accepts `undefined`. */
 export function range(name: string, value: unknown, min: number, max: number): void {
   if (value === undefined || (typeof value === "number" && value >= min && value <= max)) return;
   that(name, value, false, `a number from ${min} to ${max}${name.endsWith("Ms") ? " milliseconds" : ""}`);
 }
 
-export function boolean(name: string, value: unknown): void {
-  that(name, value, value === undefined || typeof value === "boolean", "a boolean");
-}
-
 type Words<S, Found = never> = S extends `${infer First} ${infer Rest}` ? Words<Rest, Found | First> : Found | S;
 
-const namesOf = new Map<string, Set<string>>();
+/** All keys of `T`, separated by spaces, as the compiler verifies. */
+export type Names<T, S> = S & ([keyof T, Words<S>] extends [Words<S>, keyof T] ? unknown : never);
 
-/** `names` has all keys of `T`, separated by spaces, as the compiler verifies. */
-export function options<T extends object, S extends string>(
-  given: T,
-  names: S & ([keyof T, Words<S>] extends [Words<S>, keyof T] ? unknown : never),
-): void {
+export function options<T extends object, S extends string>(given: T, names: Names<T, S>): void {
   let valid = namesOf.get(names);
   if (!valid) namesOf.set(names, (valid = new Set(names.split(" "))));
   if (!isPlainObject(given)) {

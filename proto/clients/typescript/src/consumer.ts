@@ -2,14 +2,12 @@
 
 import { call, callNow, callUntil } from "./calls.js";
 import * as check from "./check.js";
-import { Closer } from "./closing.js";
 import { Delivery } from "./delivery.js";
 import { closed, invalid } from "./errors.js";
-import type { CallOptions, ConsumerOptions } from "./options.js";
-import { FETCH_OPTIONS, Poller, type Rebalance } from "./poller.js";
-import type { Position, TopicPartition, TopicPartitionOffset } from "./records.js";
+import type { CallOptions, ConsumerOptions, Position, TopicPartition, TopicPartitionOffset } from "./options.js";
+import { FETCH_OPTIONS, Poller, type Rebalance } from "./reader.js";
 import { CLOSE_TIMEOUT_MS, type Session } from "./session.js";
-import { Condition } from "./waiting.js";
+import { Closer, Condition } from "./waiting.js";
 
 const CALLBACKS = { on_assign: "onAssign", on_revoke: "onRevoke", on_lost: "onLost" } as const;
 const COMMIT_OPTIONS = "autoCommit autoCommitIntervalMs transactional";
@@ -89,7 +87,7 @@ export class Consumer extends Poller {
   }
 
   /** @internal */
-  protected mustPrepare(): boolean {
+  protected override mustPrepare(): boolean {
     return this.session.waiting.size + this.session.refused.size > 0 && this.#autoCommit;
   }
 

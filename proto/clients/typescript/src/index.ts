@@ -3,39 +3,13 @@
 export { type Client, connect } from "./client.js";
 export type { Consumer } from "./consumer.js";
 export type { Reader } from "./reader.js";
-export {
-  type Action,
-  type ErrorDetails,
-  AlreadyExistsError,
-  AuthenticationError,
-  ClosedError,
-  CorruptBatchError,
-  FencedError,
-  FlotillaError,
-  InvalidArgumentError,
-  NotFoundError,
-  OffsetConflictError,
-  OffsetOutOfRangeError,
-  PermissionDeniedError,
-  ThrottledError,
-  TransactionAbortedError,
-  UnavailableError,
-  UnsupportedError,
-} from "./errors.js";
+export * from "./error-classes.js";
 export type * from "./options.js";
-export { type Partitioner, partitionFor, type Producer } from "./producer.js";
+export { partitionFor, type Producer } from "./producer.js";
 export { type Job, Reject, Release, Retry } from "./job.js";
 export type { Queue } from "./queue.js";
 export type { ReceivedJob, Receiver } from "./receiver.js";
-export type {
-  ConsumedRecord,
-  Data,
-  DeadLetter,
-  Position,
-  Receipt,
-  TopicPartition,
-  TopicPartitionOffset,
-} from "./records.js";
+export type { ConsumedRecord, DeadLetter } from "./records.js";
 export type * from "./results.js";
 export type { TransactionalProducer } from "./transactional-producer.js";
 export type { Transaction } from "./transaction.js";

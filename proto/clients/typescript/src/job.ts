@@ -1,9 +1,11 @@
-// What a handler receives, and the exceptions with which it selects an outcome.
+// What a handler receives, its lease, and the exceptions with which it selects an outcome.
 
+import { call } from "./calls.js";
 import * as check from "./check.js";
-import { invalid } from "./errors.js";
-import { Lease } from "./lease.js";
-import { ConsumedRecord, type Fields } from "./records.js";
+import { createError, invalid } from "./errors.js";
+import type { Handle } from "./native.js";
+import type { TopicPartitionOffset } from "./options.js";
+import { addressOf, ConsumedRecord, type Fields } from "./records.js";
 
 /** @internal */
 export type JobLease = Pick<Lease, "isLost" | "signal" | "cancelSignal">;
@@ -104,4 +106,79 @@ export function settlementOf(outcome: Retry | Reject | Release): Settlement {
   if (outcome instanceof Retry) return { outcome: "retry", reason: outcome.message, delayMs: outcome.delayMs };
   if (outcome instanceof Reject) return { outcome: "reject", reason: outcome.message };
   return { outcome: "release", delayMs: outcome.delayMs };
+}
+
+/** The reason of `job.cancelSignal`. It has the name by which applications recognize an aborted operation. */
+class JobCancelled extends Error {
+  override readonly name = "AbortError";
+}
+
+/** @internal Whether a handler has only stopped for the signal. Node's functions wrap the signal's reason. */
+export function isCancellation(thrown: unknown): boolean {
+  return thrown instanceof JobCancelled || (thrown instanceof Error && thrown.cause instanceof JobCancelled);
+}
+
+/** @internal The signals of a job. They are created on first use, because most handlers never read them. */
+export class Lease {
+  /** Returns the reason of `signal` if the loss has another cause than an expiry. */
+  explain: (() => Error | undefined) | undefined;
+  readonly #controllers: Partial<Record<"lost" | "cancelled", AbortController>> = {};
+  #watching: AbortController | undefined;
+  #hasEnded = false;
+
+  /** `watched` has this lease while its signals wait for a change. */
+  constructor(
+    readonly handle: Handle,
+    private readonly position: TopicPartitionOffset,
+    private readonly watched?: Set<Lease>,
+  ) {}
+
+  isLost(): boolean {
+    return this.#controllers.lost?.signal.aborted === true || this.handle.isLost();
+  }
+
+  signal(): AbortSignal {
+    return this.#signal("lost", this.handle.isLost());
+  }
+
+  cancelSignal(): AbortSignal {
+    return this.#signal("cancelled", this.handle.isCancelled());
+  }
+
+  lose(reason: Error): void {
+    (this.#controllers.lost ??= new AbortController()).abort(reason);
+    this.watched?.delete(this);
+  }
+
+  /** From now on, the signals change only when they are read. */
+  end(): void {
+    this.#hasEnded = true;
+    this.#watching?.abort(this);
+    this.watched?.delete(this);
+  }
+
+  /** `isRaised` serves code that blocks the event loop. */
+  #signal(kind: "lost" | "cancelled", isRaised: boolean): AbortSignal {
+    const isNew = !this.#controllers[kind];
+    const { signal } = (this.#controllers[kind] ??= new AbortController());
+    if (isRaised && !signal.aborted) {
+      this.#raise(kind);
+    } else if (isNew && !this.#hasEnded) {
+      this.watched?.add(this);
+      call(this.handle, kind, { signal: (this.#watching ??= new AbortController()).signal }, true).then(
+        () => this.#raise(kind),
+        () => undefined,
+      );
+    }
+    return signal;
+  }
+
+  #raise(kind: "lost" | "cancelled"): void {
+    if (kind === "cancelled") {
+      this.#controllers.cancelled?.abort(new JobCancelled("the job was cancelled"));
+    } else {
+      this.lose(this.explain?.() ?? createError("LEASE_EXPIRED", `the lease of ${addressOf(this.position)} was lost`));
+      this.end();
+    }
+  }
 }

@@ -1,11 +1,27 @@
-// The options of the public API. An unknown option is an error, and `undefined` selects the default.
+// The arguments and options of the public API. An unknown option is an error, and `undefined` selects the default.
 
 import type { Consumer } from "./consumer.js";
 import type { FlotillaError } from "./errors.js";
 import type { Job } from "./job.js";
-import type { Partitioner } from "./producer.js";
-import type { Data, Position, TopicPartition } from "./records.js";
 import type { Effect, JobState } from "./results.js";
+
+/** Bytes, or text that is sent as UTF-8. */
+export type Data = string | Uint8Array;
+
+/** An end of a partition, an offset, or the first record that was appended at or after a time. */
+export type Position = "earliest" | "latest" | bigint | Date;
+
+export interface TopicPartition {
+  readonly topic: string;
+  readonly partition: number;
+}
+
+export interface TopicPartitionOffset extends TopicPartition {
+  readonly offset: bigint;
+}
+
+/** `murmur2` matches Kafka's Java client, and `crc32` matches librdkafka. */
+export type Partitioner = "murmur2" | "crc32";
 
 export interface CallOptions {
   /** Ends the wait, which then rejects with the signal's reason. A request that was sent may still take effect. */
@@ -137,7 +153,7 @@ export interface ReadyOptions extends CallOptions {
 }
 
 export interface PollOptions extends CallOptions {
-  /** How long to wait for the first record. Default: no limit. */
+  /** How long to wait for the first record or job. Default: no limit. */
   timeoutMs?: number | undefined;
   /** Default 500. */
   maxRecords?: number | undefined;
@@ -171,9 +187,7 @@ export interface ConsumerOptions extends FetchOptions {
   onLost?: ((partitions: TopicPartition[]) => unknown) | undefined;
 }
 
-export interface WorkerOptions {
-  /** Default: the name of the topic. */
-  group?: string | undefined;
+export interface WorkerOptions extends Pick<ReceiverOptions, "group" | "canary"> {
   /**
    * Returning acknowledges the job, once the records that the handler has sent are stored. An exception, or a failed
    * send whose promise the handler has ignored, is logged, and the job is retried after the group's backoff. Throw
@@ -188,8 +202,6 @@ export interface WorkerOptions {
   leaseMs?: number | undefined;
   /** The filter of a new group. An existing group must have the same one. Default: the group's. */
   filter?: string | undefined;
-  /** Whether the worker receives only the group's canary share. Default false. */
-  canary?: boolean | undefined;
   /**
    * The time after which a handler's attempt fails, up to 12 h. The worker aborts `job.signal` and starts the next job
    * without waiting for the handler. Default: no limit.
@@ -222,9 +234,7 @@ export interface BreakerOptions {
   pauseMaxMs?: number | undefined;
 }
 
-export interface ReceiverOptions {
-  /** Default: the name of the topic. */
-  group?: string | undefined;
+export interface ReceiverOptions extends Pick<GetJobOptions, "group"> {
   /** Whether leases are extended until their jobs are settled, for at most 12 h. Default true. */
   autoExtend?: boolean | undefined;
   /** The time to settle or extend a job, from 1 s to 12 h. Default: the group's `leaseMs`. */
@@ -233,11 +243,9 @@ export interface ReceiverOptions {
   canary?: boolean | undefined;
 }
 
-export interface ReceiveOptions extends CallOptions {
+export interface ReceiveOptions extends CallOptions, Pick<PollOptions, "timeoutMs"> {
   /** From 1 to 1,000. Default 100. */
   maxJobs?: number | undefined;
-  /** How long to wait for the first job. Default: no limit. */
-  timeoutMs?: number | undefined;
 }
 
 /** A change that would delete more than it names rejects with `InvalidArgumentError`, unless it is confirmed. */
@@ -249,9 +257,7 @@ export interface ChangeOptions extends CallOptions {
 }
 
 /** An omitted setting keeps its value. The defaults apply to a new group. */
-export interface QueueGroupOptions extends ChangeOptions {
-  /** Default: the name of the topic. */
-  group?: string | undefined;
+export interface QueueGroupOptions extends ChangeOptions, Pick<GetJobOptions, "group"> {
   /** The lease of workers and receivers that request none, from 100 ms to 12 h. Default 30 s. */
   leaseMs?: number | undefined;
   /** The number of failed attempts after which a job is dead-lettered. Default 5. */
@@ -326,9 +332,7 @@ export interface ListJobsOptions extends SelectJobsOptions {
 }
 
 /** Pass exactly one of `key`, `messageId`, `filter` and `positions`. */
-export interface CancelOptions extends SelectJobsOptions {
-  /** Only counts the jobs. */
-  dryRun?: boolean | undefined;
+export interface CancelOptions extends SelectJobsOptions, Pick<PurgeOptions, "dryRun"> {
   /**
    * Whether to end the leases of running jobs, so that the change applies to them at once. Their handlers may still be
    * running when the next job of a key starts. Requires feature level 17. Default false.
@@ -377,19 +381,15 @@ export interface DeadLetterSelection extends CallOptions {
   filter?: string | undefined;
 }
 
-export interface ListDeadLettersOptions extends Omit<DeadLetterSelection, "group"> {
-  /** Default: the name of the topic. */
-  group?: string | undefined;
+export interface ListDeadLettersOptions extends GetJobOptions, Omit<DeadLetterSelection, "group"> {
   /** Default: no limit. */
   limit?: number | undefined;
 }
 
-export interface PurgeOptions extends Omit<DeadLetterSelection, "group"> {
-  /** Default: the name of the topic. */
-  group?: string | undefined;
+export interface PurgeOptions extends GetJobOptions, Omit<DeadLetterSelection, "group"> {
   /** Selects dead letters by their `storedOffset` instead of a filter. An empty array selects none. */
   storedOffsets?: readonly bigint[] | undefined;
-  /** Whether to only count the selected dead letters. Default false. */
+  /** Whether to only count the selected jobs or dead letters. Default false. */
   dryRun?: boolean | undefined;
 }
 
@@ -433,7 +433,7 @@ export interface CreateTopicOptions extends TopicOptions {
 }
 
 export interface DeleteTopicOptions extends ChangeOptions {
-  /** Whether to succeed if the topic does not exist. Default false. */
+  /** Whether to succeed if the topic or queue does not exist. Default false. */
   missingOk?: boolean | undefined;
 }
 
@@ -449,9 +449,7 @@ export interface PauseOptions extends CallOptions {
   durationMs?: number | undefined;
 }
 
-export interface DeleteQueueOptions extends ChangeOptions {
+export interface DeleteQueueOptions extends ChangeOptions, Pick<DeleteTopicOptions, "missingOk"> {
   /** Whether to delete a queue that has workers or running jobs. Default false. */
   force?: boolean | undefined;
-  /** Whether to succeed if the queue does not exist. Default false. */
-  missingOk?: boolean | undefined;
 }

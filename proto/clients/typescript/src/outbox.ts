@@ -2,25 +2,17 @@
 
 import { call, hold, nextId, wakers } from "./calls.js";
 import * as check from "./check.js";
-import { Delivery } from "./delivery.js";
+import { Delivery, HandlerSends } from "./delivery.js";
 import { closed, FlotillaError } from "./errors.js";
-import { HandlerSends } from "./handler-sends.js";
 import type { Handle, NativeOutbox } from "./native.js";
-import type {
-  CallOptions,
-  NewRecord,
-  ProducerOptions,
-  ReadyOptions,
-  SendBatchOptions,
-  SendOptions,
-} from "./options.js";
-import type { Data } from "./records.js";
+import type * as api from "./index.js";
 import type { Session } from "./session.js";
 import { traceHeaders } from "./tracing.js";
 import { Condition, now } from "./waiting.js";
 
 export const PRODUCER_OPTIONS = "compression partitioner batchBytes bufferBytes deliveryTimeoutMs schemaId";
-export const RECORD_OPTIONS = "key headers messageId routingKey delayMs expireAfterMs ttlMs timestampMs";
+export const KEY_OPTIONS = "key headers messageId routingKey";
+const RECORD_OPTIONS = `${KEY_OPTIONS} delayMs expireAfterMs ttlMs timestampMs`;
 const SEND_OPTIONS = `${RECORD_OPTIONS} partition` as const;
 /** The part of the buffer that one topic can use, so that a throttled topic does not block the others. */
 const TOPIC_SHARE = 7 / 8;
@@ -32,7 +24,7 @@ const REFUSED_MAX = 1000;
 const WARNING_INTERVAL_MS = 10_000;
 
 /** `send` never waits, so `ready` applies `bufferBytes`, and the Rust client gets its largest buffer. */
-export function producerArguments(options: ProducerOptions): object {
+export function producerArguments(options: api.ProducerOptions): object {
   check.range("bufferBytes", options.bufferBytes, 1024, 2 ** 40);
   return { ...options, bufferBytes: 2 ** 31 };
 }
@@ -58,14 +50,14 @@ export class Outbox {
   constructor(
     readonly session: Session,
     private readonly handle: Handle,
-    options: ProducerOptions,
+    options: api.ProducerOptions,
     private readonly onFailure?: (error: FlotillaError) => void,
   ) {
     this.#native = handle.outbox(this.#id);
     this.#bufferBytes = options.bufferBytes ?? 32 << 20;
   }
 
-  send(topic: string, value: Data | null, options: SendOptions | undefined): Delivery {
+  send(topic: string, value: api.Data | null, options: api.SendOptions | undefined): Delivery {
     this.#checkOpen();
     checkValue(value);
     let key, others;
@@ -79,12 +71,12 @@ export class Outbox {
     return this.#add(delivery, this.#native.send(delivery.number, topic, value, key, traced(others)));
   }
 
-  sendBatch(topic: string, records: readonly (NewRecord | Data)[], options: SendBatchOptions): Delivery {
+  sendBatch(topic: string, records: readonly (api.NewRecord | api.Data)[], options: api.SendBatchOptions): Delivery {
     this.#checkOpen();
     check.options(options, "partition expectedOffset");
     check.that("records", records, Array.isArray(records), "an array");
     const all = Array.from(records, (record) => {
-      const fields = (check.isPlainObject(record) ? record : { value: record }) as NewRecord;
+      const fields = (check.isPlainObject(record) ? record : { value: record }) as api.NewRecord;
       check.options(fields, `value ${RECORD_OPTIONS}`);
       checkValue(fields.value);
       return fields;
@@ -95,7 +87,7 @@ export class Outbox {
     return this.#add(delivery, this.#native.sendBatch(delivery.number, topic, args));
   }
 
-  async ready(options: ReadyOptions = {}): Promise<void> {
+  async ready(options: api.ReadyOptions = {}): Promise<void> {
     check.options(options, "topic signal");
     const { topic, signal } = options;
     check.that("topic", topic, topic === undefined || typeof topic === "string", "a string");
@@ -107,13 +99,13 @@ export class Outbox {
     await this.until(() => this.#oldestWaiting > last, signal);
   }
 
-  async flush(options: CallOptions): Promise<void> {
+  async flush(options: api.CallOptions): Promise<void> {
     const { last } = Delivery;
     await this.until(() => (this.#pending.keys().next().value ?? Infinity) > last, options.signal);
     await this.#report();
   }
 
-  async close(options: CallOptions): Promise<void> {
+  async close(options: api.CallOptions): Promise<void> {
     this.#isClosed = true;
     try {
       await this.flush(options);
@@ -234,12 +226,12 @@ export function checkValue(value: unknown): void {
 }
 
 /** An estimate. The addon has not validated the types yet. */
-function sizeOf(value: Data | null, key: Data | null | undefined): number {
+function sizeOf(value: api.Data | null, key: api.Data | null | undefined): number {
   return RECORD_OVERHEAD + (value?.length ?? 0) + (key?.length ?? 0);
 }
 
 /** Adds the headers of the caller's OpenTelemetry context. */
-function traced(fields: SendOptions | undefined): object | undefined {
+function traced(fields: api.SendOptions | undefined): object | undefined {
   const groups = traceHeaders();
   if (groups.length === 0) return fields;
   const given: unknown = fields?.headers ?? [];

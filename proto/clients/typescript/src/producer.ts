@@ -2,27 +2,13 @@
 
 import { addon, callNow } from "./calls.js";
 import * as check from "./check.js";
-import type {
-  CallOptions,
-  NewRecord,
-  ProducerOptions,
-  ReadyOptions,
-  SendBatchOptions,
-  SendOptions,
-} from "./options.js";
+import type * as api from "./index.js";
+import type { Data, Receipt } from "./index.js";
 import { Outbox, PRODUCER_OPTIONS, producerArguments } from "./outbox.js";
-import type { Data, Receipt } from "./records.js";
 import type { Session } from "./session.js";
 
-/** `murmur2` matches Kafka's Java client, and `crc32` matches librdkafka. */
-export type Partitioner = "murmur2" | "crc32";
-
 /** Returns the partition of a key or message ID in a topic with `partitions` partitions. */
-export function partitionFor(
-  key: string | Uint8Array,
-  partitions: number,
-  partitioner: Partitioner = "murmur2",
-): number {
+export function partitionFor(key: Data, partitions: number, partitioner: api.Partitioner = "murmur2"): number {
   return addon.partitionFor({ key, partitions, partitioner });
 }
 
@@ -31,7 +17,7 @@ export class Producer {
   readonly #outbox: Outbox;
 
   /** @internal With `sendsJobs`, the node creates the queue group of a topic that has none. */
-  constructor(session: Session, options: ProducerOptions, sendsJobs = false) {
+  constructor(session: Session, options: api.ProducerOptions, sendsJobs = false) {
     check.options(options, PRODUCER_OPTIONS);
     const args = { ...producerArguments(options), sendsJobs };
     this.#outbox = new Outbox(session, callNow(session.handle, "producer", args), options);
@@ -45,12 +31,16 @@ export class Producer {
    * For high throughput, await {@link ready} instead of each record. If you ignore the promise, {@link flush} or
    * {@link close} reports its failure, or else the process exits with code 1.
    */
-  send(topic: string, value: Data | null, options?: SendOptions): Promise<Receipt> {
+  send(topic: string, value: Data | null, options?: api.SendOptions): Promise<Receipt> {
     return this.#outbox.send(topic, value, options);
   }
 
   /** Like {@link send}, but stores the records atomically, at consecutive offsets. Returns the receipt of the first. */
-  sendBatch(topic: string, records: readonly (NewRecord | Data)[], options: SendBatchOptions): Promise<Receipt> {
+  sendBatch(
+    topic: string,
+    records: readonly (api.NewRecord | Data)[],
+    options: api.SendBatchOptions,
+  ): Promise<Receipt> {
     return this.#outbox.sendBatch(topic, records, options);
   }
 
@@ -58,18 +48,18 @@ export class Producer {
    * Waits until fewer than `bufferBytes` are unacknowledged, and fewer than seven eighths of them in `topic`. As with a
    * writable stream, `send` itself never waits.
    */
-  ready(options?: ReadyOptions): Promise<void> {
+  ready(options?: api.ReadyOptions): Promise<void> {
     return this.#outbox.ready(options);
   }
 
   /** Waits for all records sent so far, and rejects with the first failure whose promise was ignored. */
-  async flush(options: CallOptions = {}): Promise<void> {
+  async flush(options: api.CallOptions = {}): Promise<void> {
     check.options(options, "signal");
     await this.#outbox.flush(options);
   }
 
   /** Flushes the producer and rejects further records. If `signal` is aborted, the remaining records fail. */
-  async close(options: CallOptions = {}): Promise<void> {
+  async close(options: api.CallOptions = {}): Promise<void> {
     check.options(options, "signal");
     await this.#outbox.close(options);
   }

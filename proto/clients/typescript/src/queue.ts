@@ -2,42 +2,27 @@
 
 import { types } from "node:util";
 import * as admin from "./admin.js";
-import { addon, call } from "./calls.js";
+import { addon } from "./calls.js";
 import * as check from "./check.js";
 import { describe, invalid } from "./errors.js";
-import type {
-  CallOptions,
-  ChangeOptions,
-  DeleteQueueOptions,
-  JobOptions,
-  JobPosition,
-  PauseOptions,
-  QueueOptions,
-  QueueWorkerOptions,
-  WorkerOptions,
-} from "./options.js";
-import type { Producer } from "./producer.js";
+import type * as api from "./index.js";
 import { addressOf } from "./records.js";
-import type { Changed, JobStatus, QueueDeletion, QueueOverview } from "./results.js";
 import type { Session } from "./session.js";
-
-/** @internal What a queue uses of its client. */
-export interface QueueOwner {
-  readonly session: Session;
-  readonly producer: Producer;
-  work(options: WorkerOptions): Promise<void>;
-}
 
 /** A topic with a queue group of the same name, whose jobs are JSON values. It needs no closing. */
 export class Queue {
   readonly #name: string;
-  readonly #owner: QueueOwner;
+  readonly #client: api.Client;
+  readonly #session: Session;
+  readonly #producer: api.Producer;
 
   /** @internal */
-  constructor(name: string, owner: QueueOwner) {
+  constructor(name: string, client: api.Client, session: Session, producer: api.Producer) {
     addon.checkTopic("name", name);
     this.#name = name;
-    this.#owner = owner;
+    this.#client = client;
+    this.#session = session;
+    this.#producer = producer;
   }
 
   /**
@@ -45,73 +30,64 @@ export class Queue {
    * causes a warning, or `AlreadyExistsError` if jobs could be lost, repeated or reordered.
    * A group that a worker has created gets the given settings.
    */
-  async create(options: QueueOptions = {}): Promise<Changed> {
-    check.options(options, `${admin.TOPIC} ${admin.POLICY} ${admin.CHANGE}`);
-    return this.#call("create_queue", admin.policy(options));
+  create(options: api.QueueOptions = {}): Promise<api.Changed> {
+    const names = `${admin.TOPIC} ${admin.POLICY} ${admin.CHANGE}` as const;
+    return this.#session.request("create_queue", options, names, { name: this.#name });
   }
 
   /** Stores a job as JSON, and resolves with its address, such as `emails/0@3`. Concurrent calls share batches. */
-  async send(job: unknown, options: JobOptions = {}): Promise<string> {
+  async send(job: unknown, options: api.JobOptions = {}): Promise<string> {
     check.options(options, "key headers messageId routingKey delayMs expireAfterMs");
-    return addressOf(await this.#owner.producer.send(this.#name, encode(job), options));
+    return addressOf(await this.#producer.send(this.#name, encode(job), options));
   }
 
   /** Runs a worker, as `Client.work` does. In the handler, `job.json()` returns the value that was sent. */
-  async work(handler: WorkerOptions["handler"], options: QueueWorkerOptions = {}): Promise<void> {
+  async work(handler: api.WorkerOptions["handler"], options: api.QueueWorkerOptions = {}): Promise<void> {
     const isValid = check.isPlainObject(options) && !("group" in options || "handler" in options);
     check.that("options", options, isValid, "an object without group and handler, such as { concurrency }");
-    await this.#owner.work({ ...options, handler });
+    await this.#client.work(this.#name, { ...options, handler });
   }
 
   /** Returns the state of a job, with its last error. */
-  async job(address: string | JobPosition, options: CallOptions = {}): Promise<JobStatus> {
+  async job(address: string | api.JobPosition, options: api.CallOptions = {}): Promise<api.JobStatus> {
     check.options(options, "signal");
-    return admin.getJob(this.#owner.session, this.#name, address, options);
+    return this.#client.getJob(this.#name, address, options);
   }
 
   /** Runs a dead, retrying or delayed job now, and returns the state that it had. See `Client.retryJob`. */
-  async retry(address: string | JobPosition, options: CallOptions = {}): Promise<JobStatus["state"]> {
+  async retry(address: string | api.JobPosition, options: api.CallOptions = {}): Promise<api.JobStatus["state"]> {
     check.options(options, "signal");
-    return admin.retryJob(this.#owner.session, this.#name, address, options);
+    return this.#client.retryJob(this.#name, address, options);
   }
 
   /** Returns the number of unsettled jobs. */
-  async depth(options: CallOptions = {}): Promise<number> {
-    return (await admin.queueDepth(this.#owner.session, this.#name, options)).depth;
+  async depth(options: api.CallOptions = {}): Promise<number> {
+    return (await this.#client.queueDepth(this.#name, options)).depth;
   }
 
   /** Returns the number of jobs in each state, the rates and the last error. */
-  async overview(options: CallOptions = {}): Promise<QueueOverview> {
-    check.options(options, "signal");
-    return this.#call("queue_overview", options);
+  overview(options: api.CallOptions = {}): Promise<api.QueueOverview> {
+    return this.#session.request("queue_overview", options, "signal", { name: this.#name });
   }
 
   /** Stops deliveries for `durationMs`, or until {@link resume}. Running jobs continue, and `send` still stores jobs. */
-  async pause(options: PauseOptions = {}): Promise<void> {
-    check.options(options, "durationMs signal");
-    await this.#call("pause_queue", options);
+  async pause(options: api.PauseOptions = {}): Promise<void> {
+    await this.#session.request("pause_queue", options, "durationMs signal", { name: this.#name });
   }
 
   /** Ends a pause. */
-  async resume(options: CallOptions = {}): Promise<void> {
-    check.options(options, "signal");
-    await this.#call("resume_queue", options);
+  async resume(options: api.CallOptions = {}): Promise<void> {
+    await this.#session.request("resume_queue", options, "signal", { name: this.#name });
   }
 
   /** Skips all unsettled jobs, including delayed and retrying ones. Dead letters and other groups are not affected. */
-  async purge(options: ChangeOptions = {}): Promise<Changed> {
-    check.options(options, admin.CHANGE);
-    return this.#call("purge_queue", admin.change(options));
+  purge(options: api.ChangeOptions = {}): Promise<api.Changed> {
+    return this.#session.request("purge_queue", options, admin.CHANGE, { name: this.#name });
   }
 
   /** Deletes the group, and also its dead letters and the topic that `create` made, unless another group uses them. */
-  async delete(options: DeleteQueueOptions = {}): Promise<QueueDeletion> {
-    check.options(options, `force missingOk ${admin.CHANGE}`);
-    return this.#call("delete_queue", admin.change(options));
-  }
-
-  #call<T>(method: string, args: object): Promise<T> {
-    return call(this.#owner.session.handle, method, { ...args, name: this.#name });
+  delete(options: api.DeleteQueueOptions = {}): Promise<api.QueueDeletion> {
+    return this.#session.request("delete_queue", options, `force missingOk ${admin.CHANGE}`, { name: this.#name });
   }
 }
 

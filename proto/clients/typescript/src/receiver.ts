@@ -3,8 +3,7 @@
 import { call, callNow, callUntil } from "./calls.js";
 import * as check from "./check.js";
 import { closed, FencedError } from "./errors.js";
-import { Job, Release, Retry, type Settlement, settlementOf } from "./job.js";
-import { Lease } from "./lease.js";
+import { Job, Lease, Release, Retry, type Settlement, settlementOf } from "./job.js";
 import type { Handle, NativeJob } from "./native.js";
 import type { CallOptions, ReceiveOptions, ReceiverOptions } from "./options.js";
 import { Chunk } from "./records.js";
@@ -55,11 +54,11 @@ export class ReceivedJob extends Job {
   async extend(options: { leaseMs?: number | undefined } = {}): Promise<void> {
     check.options(options, "leaseMs");
     check.range("leaseMs", options.leaseMs, 1000, check.DAY_MS / 2);
-    await this.#receiver.request("extend", this.lease, { durationMs: options.leaseMs });
+    await this.#receiver.request(this.lease, { durationMs: options.leaseMs });
   }
 
   async #settle(settlement: Settlement): Promise<void> {
-    await this.#receiver.request("settle", this.lease, settlement);
+    await this.#receiver.request(this.lease, settlement);
     this.lease.end();
   }
 }
@@ -124,17 +123,13 @@ export class Receiver {
     return this.close();
   }
 
-  /** @internal */
-  async request(
-    method: "settle" | "extend",
-    lease: Lease,
-    args: Partial<Settlement> & { durationMs?: number },
-  ): Promise<void> {
+  /** @internal Settles a job or, without an outcome, extends its lease. */
+  async request(lease: Lease, args: Partial<Settlement> & { durationMs?: number }): Promise<void> {
     if (this.#closed) throw closed("receiver");
     this.#requests++;
     try {
       if (args.outcome === "ack" && this.#session.waiting.size > 0) await this.#session.batched();
-      await call(this.#handle, method, { ...args, jobs: [lease.handle] });
+      await call(this.#handle, args.outcome ? "settle" : "extend", { ...args, jobs: [lease.handle] });
     } catch (error) {
       if (error instanceof FencedError) lease.lose(error);
       throw error;

@@ -2,32 +2,11 @@
 
 import * as check from "./check.js";
 import { describe, invalid } from "./errors.js";
-import { toJson } from "./json.js";
+import type { TopicPartitionOffset } from "./options.js";
 import { inProcessSpan } from "./tracing.js";
 
 const ROUTING_KEY = "routing-key";
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
-
-/** Bytes, or text that is sent as UTF-8. */
-export type Data = string | Uint8Array;
-
-/** An end of a partition, an offset, or the first record that was appended at or after a time. */
-export type Position = "earliest" | "latest" | bigint | Date;
-
-export interface TopicPartition {
-  readonly topic: string;
-  readonly partition: number;
-}
-
-export interface TopicPartitionOffset extends TopicPartition {
-  readonly offset: bigint;
-}
-
-/** Where a record is stored. */
-export interface Receipt extends TopicPartitionOffset {
-  /** Whether an earlier attempt, or a record with the same message ID, had already been stored there. */
-  readonly duplicate: boolean;
-}
 
 /** @internal */
 export type Fields = Pick<
@@ -204,4 +183,29 @@ export interface NativeDeadLetter extends DeadLetter {
 
 export function addressOf({ topic, partition, offset }: TopicPartitionOffset): string {
   return `${topic}/${partition}@${offset}`;
+}
+
+/** Not enumerable, so that the object is still deeply equal to a literal. */
+const TO_JSON: PropertyDescriptor = {
+  configurable: true,
+  writable: true,
+  value(this: object) {
+    return toJson(this);
+  },
+};
+
+/** Adds `toJSON` to a plain object or a Map. */
+export function withJson<T extends object>(value: T): T {
+  return Object.defineProperty(value, "toJSON", TO_JSON);
+}
+
+/** `JSON.stringify` throws for a bigint. It becomes a decimal string, because a number could lose precision. */
+function toJson(value: object): Record<string, unknown> {
+  const entries = value instanceof Map ? [...(value as Map<number, unknown>)] : Object.entries(value);
+  return Object.fromEntries(entries.map(([key, field]) => [key, typeof field === "bigint" ? String(field) : field]));
+}
+
+/** Converts the addon's offsets by partition. */
+export function offsetsOf(offsets: Record<number, bigint>): Map<number, bigint> {
+  return withJson(new Map(Object.entries(offsets).map(([partition, offset]) => [Number(partition), offset])));
 }

@@ -1,12 +1,19 @@
-// The results of administrative calls.
+// The results of sends and administrative calls.
 
-import type { ChangeOptions, JobPosition, QueueGroupOptions, TopicOptions } from "./options.js";
-import type { TopicPartition } from "./records.js";
+import type * as api from "./index.js";
 
-type TopicSettings = { readonly [K in Exclude<keyof TopicOptions, "signal">]: Exclude<TopicOptions[K], undefined> };
+/** Where a record is stored. */
+export interface Receipt extends api.TopicPartitionOffset {
+  /** Whether an earlier attempt, or a record with the same message ID, had already been stored there. */
+  readonly duplicate: boolean;
+}
+
+type Effective<Options, Others> = {
+  readonly [K in Exclude<keyof Options, Others>]-?: Exclude<Options[K], undefined>;
+};
 
 /** A topic with its effective settings. `null` means unlimited or disabled. */
-export interface Topic extends TopicSettings {
+export interface Topic extends Effective<api.TopicOptions, "signal"> {
   readonly name: string;
   /** Changes if the topic is deleted and recreated. */
   readonly id: string;
@@ -40,15 +47,8 @@ export interface Changed {
   readonly effects: readonly Effect[];
 }
 
-type QueueSettings = {
-  readonly [K in Exclude<keyof QueueGroupOptions, "group" | keyof ChangeOptions>]-?: Exclude<
-    QueueGroupOptions[K],
-    undefined
-  >;
-};
-
 /** A queue group with its effective settings. */
-export interface QueueGroup extends QueueSettings {
+export interface QueueGroup extends Effective<api.QueueGroupOptions, "group" | keyof api.ChangeOptions> {
   readonly name: string;
   readonly topics: readonly string[];
   /** Every setting that is set, by name. The policy is not included. */
@@ -59,9 +59,7 @@ export interface QueueGroup extends QueueSettings {
 export type QueueState = ["idle", "active", "paused", "failing"][number];
 
 /** A queue group's jobs by state, and its recent results. The counts may be slightly stale. */
-export interface QueueOverview {
-  readonly name: string;
-  readonly topics: readonly string[];
+export interface QueueOverview extends Pick<QueueGroup, "name" | "topics">, Pick<JobCounts, "oldestAgeMs"> {
   /** `unspecified` for a state that is newer than this package. */
   readonly state: QueueState | "unspecified";
   /** All unsettled jobs, including those that wait for a transaction or for their dead letter. */
@@ -74,8 +72,6 @@ export interface QueueOverview {
   readonly dead: number;
   /** The workers with a stream. */
   readonly workers: number;
-  /** The longest time for which an unsettled job has been due. */
-  readonly oldestAgeMs: number | null;
   readonly completedPerMinute: number;
   readonly failedPerMinute: number;
   /** The attempts that have failed since the last acknowledgement. */
@@ -115,10 +111,10 @@ export interface JobCounts {
 }
 
 export interface QueueDepth extends JobCounts {
-  readonly partitions: readonly (TopicPartition & JobCounts)[];
+  readonly partitions: readonly (api.TopicPartition & JobCounts)[];
 }
 
-export interface PartitionLag extends TopicPartition {
+export interface PartitionLag extends api.TopicPartition {
   /** `null` if the group has committed none. For a queue group, the first unsettled offset. */
   readonly committedOffset: bigint | null;
   readonly endOffset: bigint;
@@ -155,10 +151,7 @@ export type JobState = [
 ][number];
 
 /** The state of a job in one queue group. Finished, cancelled and skipped jobs have no attempts, error or worker. */
-export interface JobStatus extends JobPosition {
-  readonly topic: string;
-  /** The topic, partition and offset, such as `emails/0@3`. */
-  readonly address: string;
+export interface JobStatus extends api.JobPosition, Pick<api.ConsumedRecord, "topic" | "address" | "messageId"> {
   /** `unspecified` for a state that is newer than this package. */
   readonly state: JobState | "unspecified";
   /** The failed attempts, plus the running one. */
@@ -177,7 +170,6 @@ export interface JobStatus extends JobPosition {
   readonly cancelRequested: boolean;
   /** The first 1,024 bytes of its key. */
   readonly key: Buffer | null;
-  readonly messageId: string | null;
   /** The trace in which it was produced. */
   readonly traceId: string | null;
   /** When it was stored. */
@@ -219,17 +211,13 @@ export interface DeadLetterResult {
 }
 
 /** A recurring schedule. Only its creator and the readers of its topic see its key, value and headers. */
-export interface Schedule {
+export interface Schedule extends api.TopicPartition, Pick<api.ConsumedRecord, "key" | "headers"> {
   readonly name: string;
-  readonly topic: string;
-  readonly partition: number;
   readonly cron: string | null;
   readonly zone: string | null;
   readonly everyMs: number | null;
   readonly expireAfterMs: number | null;
-  readonly key: Buffer | null;
   readonly value: Buffer | null;
-  readonly headers: readonly (readonly [string, Buffer])[];
   /** The principal whose permissions and quota apply to each run. */
   readonly creator: string;
   readonly paused: boolean;

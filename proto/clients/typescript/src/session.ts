@@ -1,20 +1,20 @@
 // What the producers, readers, consumers and workers of one client share.
 
-import { addon, deliverEvents, listeners, nextId } from "./calls.js";
-import { Closer } from "./closing.js";
+import { argumentsOf } from "./admin.js";
+import { addon, call, deliverEvents, listeners, nextId } from "./calls.js";
+import * as check from "./check.js";
 import type { Delivery } from "./delivery.js";
 import { closed, type FlotillaError } from "./errors.js";
 import type { Handle } from "./native.js";
 import type { CallOptions, ClientOptions } from "./options.js";
 import type { Outbox } from "./outbox.js";
 import { recordSendSpan } from "./tracing.js";
+import { Closer } from "./waiting.js";
 
 /** The timeout of final callbacks and aborts. */
 export const CLOSE_TIMEOUT_MS = 10_000;
 
-interface Resource {
-  close(options: CallOptions): Promise<void>;
-}
+type Resource = Pick<Outbox, "close">;
 
 export type Notice = [worker: number, kind: "settled" | "timed_out" | "empty", Buffer | null, FlotillaError | null];
 
@@ -63,6 +63,12 @@ export class Session {
     if (!open.has(this)) throw closed("client");
   }
 
+  /** Validates the options of an administrative call, and calls it with them and with `args`. */
+  async request<R, T extends object, S extends string>(method: string, given: T, names: check.Names<T, S>, args = {}) {
+    check.options(given, names);
+    return call<R>(this.handle, method, { ...argumentsOf(given), ...args });
+  }
+
   /** Waits until the records that were sent so far have joined a batch or have failed. */
   async batched(signal?: AbortSignal): Promise<void> {
     await Promise.all([...this.waiting].map((outbox) => outbox.batched(signal)));
@@ -73,12 +79,15 @@ export class Session {
     return [...this.refused].filter(isSelected).map((delivery) => delivery.reveal())[0];
   }
 
-  async flush(options: CallOptions): Promise<void> {
-    if (!options.signal?.aborted) await Promise.all([...this.outboxes].map((outbox) => outbox.flush(options)));
+  async close(options: CallOptions): Promise<void> {
+    const flush = async () => {
+      if (!options.signal?.aborted) await Promise.all([...this.outboxes].map((outbox) => outbox.flush(options)));
+    };
+    await this.closer.close(() => this.#closeAll(options), flush);
   }
 
   /** Closes everything, and then throws the first error. */
-  async close(options: CallOptions): Promise<void> {
+  async #closeAll(options: CallOptions): Promise<void> {
     const results = [];
     const stages: Set<Resource>[] = [this.receivers, this.transactional, this.outboxes];
     for (let resources; (resources = stages.find(({ size }) => size > 0));) {

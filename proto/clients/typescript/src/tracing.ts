@@ -4,10 +4,12 @@ import { isUtf8 } from "node:buffer";
 import type * as Api from "@opentelemetry/api";
 import { describe, FlotillaError } from "./errors.js";
 import type { ConsumedRecord } from "./records.js";
-import { baggagePropagator, formatTraceparent, parseTraceparent } from "./w3c.js";
 
 const CORRELATION_ID_MAX = 256;
 const TRACER = "flotilla-client";
+const TRACEPARENT =
+  /^\s*(?:00(?=.{53}\s*$)|(?!00|ff)[\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-([\da-f]{2})(?:-|\s*$)/;
+const BAGGAGE_MAX_BYTES = 8192;
 
 const api = loadApi();
 const baggage = api && baggagePropagator(api);
@@ -49,7 +51,7 @@ export function traceHeaders(): Group[] {
   const [trace, all]: [Carrier, Carrier] = [{}, {}];
   const span = api.trace.getSpanContext(context);
   if (span && api.isSpanContextValid(span)) {
-    trace.traceparent = formatTraceparent(span);
+    trace.traceparent = `00-${span.traceId}-${span.spanId}-${span.traceFlags.toString(16).padStart(2, "0")}`;
     setter.set(trace, "tracestate", span.traceState?.serialize() ?? "");
   }
   withPropagator((propagator) => propagator.inject(context, all, setter));
@@ -150,4 +152,29 @@ function loadApi(): typeof Api | undefined {
   } catch {
     return undefined;
   }
+}
+
+function parseTraceparent(text: string): Api.SpanContext | undefined {
+  const [, traceId, spanId, flags] = TRACEPARENT.exec(text) ?? [];
+  return traceId && spanId && flags ? { traceId, spanId, traceFlags: parseInt(flags, 16), isRemote: true } : undefined;
+}
+
+/** OpenTelemetry's own propagators are in its SDK, which may be missing. */
+function baggagePropagator({ propagation }: typeof Api): Api.TextMapPropagator {
+  return {
+    fields: () => ["baggage"],
+    inject(context, carrier, setter) {
+      const entries = propagation.getBaggage(context)?.getAllEntries() ?? [];
+      const pairs = entries.map(([name, { value }]) => `${encodeURIComponent(name)}=${encodeURIComponent(value)}`);
+      while (pairs.join().length > BAGGAGE_MAX_BYTES) pairs.pop();
+      setter.set(carrier, "baggage", pairs.join());
+    },
+    extract(context, carrier, getter) {
+      const pairs = [...String(getter.get(carrier, "baggage") ?? "").matchAll(/(?:^|,)([^=,;]+)=([^,;]*)/g)];
+      if (pairs.length === 0) return context;
+      const decode = (text = "") => decodeURIComponent(text.trim());
+      const entries = pairs.map(([, name, value]) => [decode(name), { value: decode(value) }] as const);
+      return propagation.setBaggage(context, propagation.createBaggage(Object.fromEntries(entries)));
+    },
+  };
 }

@@ -3,28 +3,25 @@
 import { call, callNow } from "./calls.js";
 import * as check from "./check.js";
 import { offsetPairs } from "./consumer.js";
-import {
-  amend,
-  ClosedError,
-  createError,
-  describe,
-  FlotillaError,
-  invalid,
-  TransactionAbortedError,
-} from "./errors.js";
+import { ClosedError, FlotillaError, TransactionAbortedError } from "./error-classes.js";
+import { amend, createError, describe, invalid } from "./errors.js";
 import { isOutcome, Job, type Reject, type Release, type Retry, type Settlement, settlementOf } from "./job.js";
 import type { Handle } from "./native.js";
-import type { NewRecord, ProducerOptions, ReadyOptions, SendBatchOptions, SendOptions } from "./options.js";
+import type * as api from "./index.js";
+import type { Data, Receipt } from "./index.js";
 import { Outbox } from "./outbox.js";
 import { ReceivedJob } from "./receiver.js";
-import type { Data, Receipt, TopicPartitionOffset } from "./records.js";
 import type { Session } from "./session.js";
+
+const FATAL_REASON = "PRODUCER_FENCED";
 
 /**
  * Records, consumer offsets and job settlements that take effect together. If one of them fails, the transaction can
  * only abort, even if you catch that error.
  */
 export class Transaction {
+  /** @internal */
+  hasEnded = false;
   readonly #session: Session;
   readonly #handle: Handle;
   readonly #outbox: Outbox;
@@ -35,37 +32,35 @@ export class Transaction {
   /** The result of the first call of `commit` or `abort`. */
   #ending: Promise<void> | undefined;
   #isCommitting = false;
-  #hasEnded = false;
 
   /** @internal */
-  constructor(session: Session, handle: Handle, options: ProducerOptions) {
+  constructor(session: Session, handle: Handle, options: api.ProducerOptions) {
     this.#session = session;
     this.#handle = handle;
     this.#outbox = new Outbox(session, handle, options, (error) => (this.#failure ??= error));
   }
 
-  /** @internal */
-  get hasEnded(): boolean {
-    return this.#hasEnded;
-  }
-
   /** Like `Producer.send`. You need not await the result, because the commit does. */
-  send(topic: string, value: Data | null, options?: SendOptions): Promise<Receipt> {
+  send(topic: string, value: Data | null, options?: api.SendOptions): Promise<Receipt> {
     return this.#add(() => this.#outbox.send(topic, value, options));
   }
 
   /** Like `Producer.sendBatch`. */
-  sendBatch(topic: string, records: readonly (NewRecord | Data)[], options: SendBatchOptions): Promise<Receipt> {
+  sendBatch(
+    topic: string,
+    records: readonly (api.NewRecord | Data)[],
+    options: api.SendBatchOptions,
+  ): Promise<Receipt> {
     return this.#add(() => this.#outbox.sendBatch(topic, records, options));
   }
 
   /** Waits for buffer space, like `Producer.ready`. */
-  ready(options?: ReadyOptions): Promise<void> {
+  ready(options?: api.ReadyOptions): Promise<void> {
     return this.#outbox.ready(options);
   }
 
   /** Commits these offsets of the next records to read, instead of all records that the consumer has returned. */
-  setOffsets(offsets: readonly TopicPartitionOffset[]): void {
+  setOffsets(offsets: readonly api.TopicPartitionOffset[]): void {
     this.#add(() => callNow(this.#handle, "set_offsets", { offsets: offsetPairs(offsets) }));
   }
 
@@ -147,12 +142,8 @@ export class Transaction {
   #settle(given: Job | readonly Job[], outcome: () => Settlement): Promise<void> {
     const start = () => {
       const jobs = [given].flat();
-      check.that(
-        "jobs",
-        given,
-        jobs.every((job) => job instanceof Job),
-        "a job or an array of jobs",
-      );
+      const isValid = jobs.every((job) => job instanceof Job);
+      check.that("jobs", given, isValid, "a job or an array of jobs");
       for (const job of jobs) if (job instanceof ReceivedJob) this.#received.push(job);
       return call(this.#handle, "settle", { ...outcome(), jobs: jobs.map(({ lease }) => lease.handle) });
     };
@@ -183,9 +174,9 @@ export class Transaction {
       }
       // The next transaction repeats an abort that has not succeeded.
       const refusal = await call<null>(this.#handle, "abort").catch((error: unknown) => error as FlotillaError);
-      throw refusal && isFatal(refusal) ? refusal : aborted(this.#failure);
+      throw refusal?.reason === FATAL_REASON ? refusal : aborted(this.#failure);
     } finally {
-      this.#hasEnded = true;
+      this.hasEnded = true;
       for (const { lease } of this.#received) {
         if (this.#failure) lease.lose(aborted(this.#failure));
         lease.end();
@@ -194,13 +185,9 @@ export class Transaction {
   }
 }
 
-function isFatal({ reason }: FlotillaError): boolean {
-  return reason === "PRODUCER_FENCED";
-}
-
 /** @internal */
 export function aborted(cause = createError("TRANSACTION_ABORTABLE", "abort() was called")): FlotillaError {
-  if (isFatal(cause)) return cause;
+  if (cause.reason === FATAL_REASON) return cause;
   const details = { reason: cause.reason, metadata: cause.metadata, action: "ABORT_TRANSACTION" };
   return Object.assign(new TransactionAbortedError(`the transaction is aborted: ${cause.message}`, details), { cause });
 }

@@ -2,7 +2,6 @@
 
 import { call, callNow } from "./calls.js";
 import * as check from "./check.js";
-import { Callbacks } from "./closing.js";
 import { Consumer } from "./consumer.js";
 import { closed, createError, describe, invalid } from "./errors.js";
 import type { Handle } from "./native.js";
@@ -10,7 +9,7 @@ import type { CallOptions, TransactionalProducerOptions, TransactionOptions } fr
 import { PRODUCER_OPTIONS, producerArguments } from "./outbox.js";
 import { CLOSE_TIMEOUT_MS, type Session } from "./session.js";
 import { aborted, Transaction } from "./transaction.js";
-import { Condition, deferred, onAbort } from "./waiting.js";
+import { Callbacks, Condition, deferred, onAbort } from "./waiting.js";
 
 /** Writes transactions. A newer producer with the same ID fences it, and its calls then reject with `FencedError`. */
 export class TransactionalProducer {

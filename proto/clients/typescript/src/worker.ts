@@ -3,20 +3,17 @@
 import { types } from "node:util";
 import { call, callNow, deliverEvents, hold } from "./calls.js";
 import * as check from "./check.js";
+import { HandlerSends } from "./delivery.js";
 import { closed, type FlotillaError } from "./errors.js";
-import { detailsOf, reasonOf } from "./failure.js";
-import { HandlerSends } from "./handler-sends.js";
-import { isOutcome, Job, Release, type Settlement, settlementOf } from "./job.js";
-import { isCancellation, Lease } from "./lease.js";
+import { detailsOf, reasonOf, stackOf } from "./failure.js";
+import { isCancellation, isOutcome, Job, Lease, Release, type Settlement, settlementOf } from "./job.js";
 import type { Handle, NativeJob } from "./native.js";
 import type { CallOptions, WorkerOptions } from "./options.js";
 import { Chunk } from "./records.js";
 import type { Notice, Session } from "./session.js";
-import { onTermination } from "./signals.js";
-import { stackOf } from "./stack.js";
 import { inProcessSpan } from "./tracing.js";
 import { aborted } from "./transaction.js";
-import { Condition, deferred, now, onAbort, TimeSlice } from "./waiting.js";
+import { Condition, deferred, now, onAbort, onTermination, TimeSlice } from "./waiting.js";
 
 /** How long an aborted handler has to clean up before its job is released. */
 const ABORT_TIMEOUT_MS = 1000;
@@ -63,20 +60,16 @@ export class Worker {
     options: WorkerOptions,
   ) {
     check.options(options, `handler group onSettled ${FLOW_OPTIONS} ${STOP_OPTIONS}`);
-    const { handler, onSettled, breaker = true, ...rest } = options;
+    const { handler, onSettled, breaker = true, handleSignals = true, ...rest } = options;
     // Calling a generator function does not run its body, so every job would be acknowledged unprocessed.
     const isValid = typeof handler === "function" && !types.isGeneratorFunction(handler);
     check.that("handler", handler, isValid, "a function or an async function");
     check.range("shutdownTimeoutMs", options.shutdownTimeoutMs, 0, check.DAY_MS);
-    check.boolean("handleSignals", options.handleSignals);
+    check.that("handleSignals", handleSignals, typeof handleSignals === "boolean", "a boolean");
     const isObject = check.isPlainObject(breaker);
-    check.that(
-      "breaker",
-      breaker,
-      isObject || typeof breaker === "boolean",
-      "false, or an object such as { failures }",
-    );
-    const limits = typeof breaker === "boolean" ? { failures: breaker ? undefined : 0 } : breaker;
+    const isSwitch = typeof breaker === "boolean";
+    check.that("breaker", breaker, isSwitch || isObject, "false, or an object such as { failures }");
+    const limits = isSwitch ? { failures: breaker ? undefined : 0 } : breaker;
     check.options(limits, "failures pauseMs pauseMaxMs");
     check.range("failures", isObject ? limits.failures : undefined, 1, 1_000_000);
     this.#handle = callNow(session.handle, "worker", {

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Closer } from "../src/closing.js";
-import { sleep } from "../src/waiting.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Closer } from "../src/waiting.js";
 
 test("close returns early only to a callback that is still running", async () => {
   type Callback = (close: () => Promise<unknown>, events: string[]) => unknown;

@@ -9,7 +9,7 @@ import * as check from "../check.js";
 import { type Client, open } from "../client.js";
 import { closed, createError, describe, invalid } from "../errors.js";
 import type { CallOptions, ClientOptions } from "../options.js";
-import { deferred, now, sleep } from "../waiting.js";
+import { Condition, deferred, now } from "../waiting.js";
 
 export interface ServerOptions extends CallOptions {
   /** The path of `flotilla-server`. Default: `FLOTILLA_SERVER`, or else a search of the `PATH`. */
@@ -117,7 +117,7 @@ export class TestServer {
       }
       if (this.#status) throw this.#failure(`${program} ${this.#status} before it was ready`);
       if (now() >= deadline) throw this.#failure(`${program} was not ready within the timeoutMs of ${timeoutMs}`);
-      await sleep(POLL_INTERVAL_MS, signal);
+      await new Condition().wait(POLL_INTERVAL_MS, signal);
     }
   }
 
