@@ -14,6 +14,7 @@ mod moves;
 mod node_changes;
 mod node_states;
 mod nodes;
+mod old;
 mod outcome;
 mod placement;
 mod queue_groups;
@@ -42,6 +43,7 @@ pub use journal::Changed;
 pub use move_records::{Move, MoveReason, PlannedMove};
 pub use node_states::NodeState;
 pub use nodes::{NODES_MAX, Node};
+pub use old::OldCommand;
 pub use outcome::{Outcome, Refusal};
 pub use placement::{PlacedPartition, Replica};
 pub use queue_groups::{GroupRecord, QUEUE_GROUPS_MAX, QueueGroups};
@@ -61,7 +63,6 @@ use access::NewToken;
 use bytes::Bytes;
 use coordinators::Coordinators;
 use features::Features;
-use flotilla_types::access::AclOperations;
 use flotilla_types::{
     ClusterId, FeatureLevel, GroupId, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId, ShardId,
     TopicId, TopicName, WriteSet,
@@ -347,7 +348,6 @@ impl Controller {
             replica_sets,
             moves,
             schemas,
-            kafka_addresses,
             schedules,
             group_configs,
             queue_groups,
@@ -373,12 +373,6 @@ impl Controller {
                 Ok(Outcome::ReplicasPlaced { shard: *shard })
             }
             Command::RebuildReplica { shard, replica } => self.rebuild_replica(at, *shard, *replica, changes),
-            Command::UpdateNode { node } => nodes.update(node, changes),
-            Command::RetireNode { node } => {
-                let outcome = nodes.retire(*node, topics.counts_on(*node).replicas as usize, changes)?;
-                kafka_addresses.remove(*node, changes);
-                Ok(outcome)
-            }
             Command::SetKafkaAddress { node, address } => {
                 self.set_kafka_address(*node, address.as_deref(), changes)
             }
@@ -395,10 +389,6 @@ impl Controller {
             Command::UpdateTopic { topic, config, labels } => {
                 schemas.check_topic(config)?;
                 topics.update(*topic, config, labels, changes)
-            }
-            Command::AddPartitions { topic, from, placement } => {
-                let next_shard = &mut head.next_shard;
-                topics.add_partitions(at, (*topic, *from), placement, nodes, next_shard, changes)
             }
             Command::GrowTopic { topic, from, placement, now, until } => topics
                 .add_partitions(at, (*topic, *from), placement, nodes, &mut head.next_shard, changes)
@@ -442,15 +432,9 @@ impl Controller {
             Command::Grant { principal, resource, operations } => {
                 access.change_acl((principal.as_str(), resource), Some((*operations).into()), None, changes)
             }
-            Command::Revoke { principal, resource, operations } => {
-                access.change_acl((principal.as_str(), resource), None, Some((*operations).into()), changes)
-            }
             Command::ChangeAcls(acls) => access.change_acls(acls, changes),
             Command::SetQuota { principal, quota } => {
                 access.quotas_mut().set(principal, (*quota).into(), changes)
-            }
-            Command::AlterQuota { principal, produce_bytes, fetch_bytes } => {
-                access.quotas_mut().alter(principal, *produce_bytes, *fetch_bytes, changes)
             }
             Command::ChangeQuota(change) => access.quotas_mut().change(change, changes),
             Command::SetPassword { principal, mechanism, credential } => {
@@ -459,12 +443,6 @@ impl Controller {
             Command::PutPassword { principal, mechanism, credential } => {
                 let generation = access.password_generation(principal, *mechanism).unwrap_or(at.0);
                 access.set_password(principal, *mechanism, Some(credential), Some(generation), changes)
-            }
-            Command::ChangeKafkaRule { principal, resource, granted, revoked } => {
-                let revoked = AclOperations::from(*revoked);
-                let granted =
-                    Some(AclOperations::from(*granted).without(revoked)).filter(|all| !all.is_empty());
-                access.change_acl((principal.as_str(), resource), granted, Some(revoked), changes)
             }
             Command::CreateSchedule { name, definition, next, request } => {
                 topics.by_id(definition.topic).ok_or(Refusal::TopicUnknown { topic: definition.topic })?;
@@ -498,6 +476,7 @@ impl Controller {
                 }
                 Arc::make_mut(schemas).delete(at, subject, versions, *permanent, changes)
             }
+            Command::Old(command) => self.apply_old(at, command, changes),
         }
     }
 

@@ -31,7 +31,6 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         // `CreateTopic` and `UpdateTopic` have the level of their settings.
         [1, 36, fields @ ..] => topic_config::level_after::<TopicName>(fields),
         [1, 37, fields @ ..] => topic_config::level_after::<TopicId>(fields),
-        [1, 119..=120, fields @ ..] => settings_level_after::<GroupId>(fields),
         [1, 125, fields @ ..] => settings_level_after::<(GroupId, Policy)>(fields),
         [1, kind, ..] => Command::level_of_kind(*kind).unwrap_or(FeatureLevel::UNASSIGNED),
         _ => FeatureLevel::UNASSIGNED,

@@ -8,6 +8,8 @@
 //! dispatches, then [`partitions`] and [`producers`], where records are decided upon, then [`groups`],
 //! [`transactions`] and [`queue`].
 //!
+//! Commands that are no longer proposed are in [`controller::OldCommand`] and [`queue::OldCommand`].
+//!
 //! This crate does not know storage, clocks, randomness, tasks or the network. Time is inside commands;
 //! batch bodies never come here.
 //!

@@ -20,6 +20,7 @@
 mod command;
 mod definition;
 mod group;
+mod old;
 mod outcome;
 pub mod parked;
 mod policy;
@@ -33,9 +34,8 @@ mod tracking;
 
 pub use command::{Command, End, Settlement};
 pub use definition::Definition;
-pub use group::{
-    DEAD_MAX, ERROR_MAX_BYTES, FATES_MAX, PENDING_MAX, Queue, RANGES_MAX, RETURNED_MAX, limits_results,
-};
+pub use group::{DEAD_MAX, ERROR_MAX_BYTES, FATES_MAX, PENDING_MAX, Queue, RANGES_MAX, RETURNED_MAX};
+pub use old::OldCommand;
 pub use outcome::{Outcome, Refusal, Settled};
 pub use policy::{
     Backoff, DELAY_MAX_MS, DELIVERIES_MAX, IN_FLIGHT_MAX, InvalidPolicy, LEASE_MAX_MS, LEASE_MIN_MS, Policy,
@@ -110,14 +110,6 @@ impl Queues {
 
     pub(crate) fn apply(&mut self, step: &mut Step<'_>, command: &Command) -> Outcome {
         let answer = match command {
-            Command::Configure { .. }
-            | Command::Create { .. }
-            | Command::CreateAt { .. }
-            | Command::CreatePaused { .. }
-                if step.is_compacted =>
-            {
-                Err(Refusal::Compacted)
-            }
             Command::Settle { group, settlements, reach, .. } => {
                 self.settle(step, group, settlements, *reach)
             }
@@ -129,19 +121,8 @@ impl Queues {
             Command::Park(park) => {
                 self.update(step, &park.group, |queue, step, touched| queue.park(step, park, touched))
             }
-            Command::Configure { group, policy, .. } => self.configure(step, group, policy.as_ref()),
             Command::Define { group, definition, start, .. } => self.define(step, group, definition, *start),
             Command::Delete { group, .. } => Ok(self.delete(step, group)),
-            Command::Pause { group, until, .. } => self.pause(step, group, *until),
-            Command::CreatePaused { group, policy, until, .. } => {
-                self.create(step, group, (policy, &Settings::default()), Some(*until))
-            }
-            Command::Create { group, settings, policy, paused_until, .. } => {
-                self.create(step, group, (policy, settings), *paused_until)
-            }
-            Command::Update { group, changes, .. } => {
-                self.change_settings(step, group, |old| old.with(changes))
-            }
             Command::Skip { group, filter_hash, ranges, .. } => {
                 self.update(step, group, |queue, step, touched| {
                     let is_current = settings::filter_hash(&queue.settings) == Some(*filter_hash);
@@ -160,15 +141,10 @@ impl Queues {
                     queue.drop_expired(step, if is_current { ranges } else { &[] }, touched)
                 })
             }
-            Command::CreateAt { group, settings, policy, paused_until, start, .. } => {
-                self.create_at(step, group, (policy, settings), *paused_until, *start)
-            }
             Command::Seek { group, to, rewind, .. } => {
                 self.update(step, group, |queue, step, touched| queue.seek(step, *to, *rewind, touched))
             }
-            Command::Expire { group, offsets, .. } => self.update(step, group, |queue, step, touched| {
-                Outcome::Settled(offsets.iter().map(|offset| queue.expire(step, *offset, touched)).collect())
-            }),
+            Command::Old(command) => self.apply_old(step, command),
         };
         answer.unwrap_or_else(Outcome::Refused)
     }
@@ -232,37 +208,6 @@ impl Queues {
             queue.paused_until = until;
         }
         Ok(Outcome::Configured { created: queue.head.created })
-    }
-
-    fn create(
-        &mut self,
-        step: &mut Step<'_>,
-        group: &GroupId,
-        (policy, settings): (&Policy, &Settings),
-        paused_until: Option<TimestampMs>,
-    ) -> Result<Outcome, Refusal> {
-        if let Some(queue) = self.0.get(group) {
-            return Ok(Outcome::Configured { created: queue.head.created });
-        }
-        self.configure(step, group, Some(policy))?;
-        self.change_settings(step, group, |_| settings.clone())?;
-        self.pause(step, group, paused_until)
-    }
-
-    fn create_at(
-        &mut self,
-        step: &mut Step<'_>,
-        group: &GroupId,
-        definition: (&Policy, &Settings),
-        paused_until: Option<TimestampMs>,
-        start: Offset,
-    ) -> Result<Outcome, Refusal> {
-        let is_new = !self.0.contains_key(group);
-        let outcome = self.create(step, group, definition, paused_until)?;
-        if is_new {
-            self.update(step, group, |queue, step, touched| queue.seek(step, start, false, touched))?;
-        }
-        Ok(outcome)
     }
 
     fn define(

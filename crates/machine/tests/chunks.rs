@@ -162,8 +162,11 @@ fn a_batch_is_read_again_once_a_seal_has_expired_its_aborted_transaction() {
 #[test]
 fn queue_groups_and_chunks_exclude_each_other() {
     let mut checked = sealed();
-    let create =
-        Command::Queue(queue::Command::Configure { group: GroupId::new("g").unwrap(), policy: None, now: 1 });
+    let create = Command::Queue(queue::Command::Old(queue::OldCommand::Configure {
+        group: GroupId::new("g").unwrap(),
+        policy: None,
+        now: 1,
+    }));
     let refused = Outcome::Queue(Box::new(queue::Outcome::Refused(queue::Refusal::Compacted)));
     assert_eq!(checked.apply(&create).unwrap().outcome, refused);
     trim(&mut checked, 20);
@@ -242,7 +245,11 @@ fn a_remote_chunk_overlaps_the_log_allows_queue_groups_and_has_its_own_encodings
     trim(&mut checked, 20);
     let group = GroupId::new("g").unwrap();
     let release = Command::SealRemote(seal(&[], &[], 30));
-    let create = Command::Queue(queue::Command::Configure { group: group.clone(), policy: None, now: 1 });
+    let create = Command::Queue(queue::Command::Old(queue::OldCommand::Configure {
+        group: group.clone(),
+        policy: None,
+        now: 1,
+    }));
     for command in [release, create, Command::SealRemote(seal(&[], &[(5, 30, 40)], 40))] {
         checked.apply(&command).unwrap();
     }

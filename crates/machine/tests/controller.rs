@@ -2,7 +2,8 @@
 
 use crate::harness::Checked;
 use flotilla_machine::controller::{
-    Command as C, Controller, MoveReason, NodeSpec, NodeState, Outcome as O, PlannedMove, ShardFate,
+    Command as C, Controller, MoveReason, NodeSpec, NodeState, OldCommand, Outcome as O, PlannedMove,
+    ShardFate,
 };
 use flotilla_machine::{Command, Kind, Outcome};
 use flotilla_types::quota::{QuotaChange, QuotaEntity, QuotaLimits};
@@ -93,8 +94,8 @@ fn command() -> impl Strategy<Value = C> {
             node: spec(id, rack),
             store: StoreId::from_number(store),
         }),
-        1 => (1..6u32, 0..3u8).prop_map(|(id, rack)| C::UpdateNode { node: spec(id, rack) }),
-        1 => (1..8u32).prop_map(|id| C::RetireNode { node: NodeId(id) }),
+        1 => (1..6u32, 0..3u8).prop_map(|(id, rack)| C::Old(OldCommand::UpdateNode { node: spec(id, rack) })),
+        1 => (1..8u32).prop_map(|id| C::Old(OldCommand::RetireNode { node: NodeId(id) })),
         6 => (name(), config(), labels(), placement(), 0..3u128).prop_map(
             |(name, config, labels, placement, request)| C::CreateTopic {
                 name, config, labels, placement, now: 7, request,
@@ -103,7 +104,7 @@ fn command() -> impl Strategy<Value = C> {
         2 => (topic(), config(), labels())
             .prop_map(|(topic, config, labels)| C::UpdateTopic { topic, config, labels }),
         2 => (topic(), 0..6u32, placement())
-            .prop_map(|(topic, from, placement)| C::AddPartitions { topic, from, placement }),
+            .prop_map(|(topic, from, placement)| C::Old(OldCommand::AddPartitions { topic, from, placement })),
         2 => topic().prop_map(|topic| C::DeleteTopic { topic }),
         4 => (shard(), of(nodes()), nodes())
             .prop_map(|(shard, from, replicas)| C::PlaceReplicas { shard, from, replicas }),
@@ -122,7 +123,7 @@ fn command() -> impl Strategy<Value = C> {
         2 => (principal(), resource(), operations())
             .prop_map(|(principal, resource, operations)| C::Grant { principal, resource, operations }),
         1 => (principal(), resource(), operations())
-            .prop_map(|(principal, resource, operations)| C::Revoke { principal, resource, operations }),
+            .prop_map(|(principal, resource, operations)| C::Old(OldCommand::Revoke { principal, resource, operations })),
         1 => (principal(), 0..2usize, [0..3u64, 0..3u64, 0..3u64], any::<[bool; 3]>()).prop_map(|(principal, id, limits, kept)| {
             let limits = QuotaLimits::from_each(limits.map(|limit| limit.checked_sub(1)));
             C::ChangeQuota(QuotaChange { entity: QuotaEntity::new(&principal, ["", "c"][id]), limits, kept })

@@ -72,8 +72,8 @@ fn commands() -> Vec<(&'static str, Command)> {
         ("configure", Command::Configure(Settings::default())),
         ("bootstrap", c(C::Bootstrap { cluster: ClusterId::from_number(42), nodes: vec![node(1), node(2)] })),
         ("register-node", c(C::RegisterNode { node: node(1), store: StoreId::from_number(43) })),
-        ("update-node", c(C::UpdateNode { node: node(2) })),
-        ("retire-node", c(C::RetireNode { node: NodeId(3) })),
+        ("update-node", c(C::Old(controller::OldCommand::UpdateNode { node: node(2) }))),
+        ("retire-node", c(C::Old(controller::OldCommand::RetireNode { node: NodeId(3) }))),
         (
             "create-topic",
             c(C::CreateTopic {
@@ -104,7 +104,10 @@ fn commands() -> Vec<(&'static str, Command)> {
                 labels,
             }),
         ),
-        ("add-partitions", c(C::AddPartitions { topic: TopicId(2), from: 2, placement })),
+        (
+            "add-partitions",
+            c(C::Old(controller::OldCommand::AddPartitions { topic: TopicId(2), from: 2, placement })),
+        ),
         ("delete-topic", c(C::DeleteTopic { topic: TopicId(2) })),
         (
             "place-replicas",
@@ -362,11 +365,11 @@ fn access_commands() -> Vec<(&'static str, Command)> {
         replaces,
         now,
     };
-    let revoke = C::Revoke {
+    let revoke = C::Old(controller::OldCommand::Revoke {
         principal: "*".to_owned(),
         resource: "cluster".parse().unwrap(),
         operations: "admin".parse().unwrap(),
-    };
+    });
     let quota = Quota { produce_bytes: 1 << 20, fetch_bytes: 0, requests: 100 };
     let commands = [
         ("create-token", token(1, None, None)),
@@ -436,7 +439,14 @@ fn kafka_access_commands() -> Vec<(&'static str, Command)> {
     use controller::Command as C;
     let principal = || "billing".to_owned();
     let commands = [
-        ("alter-quota", C::AlterQuota { principal: principal(), produce_bytes: Some(1), fetch_bytes: None }),
+        (
+            "alter-quota",
+            C::Old(controller::OldCommand::AlterQuota {
+                principal: principal(),
+                produce_bytes: Some(1),
+                fetch_bytes: None,
+            }),
+        ),
         (
             "set-password",
             C::SetPassword {
@@ -452,12 +462,12 @@ fn kafka_access_commands() -> Vec<(&'static str, Command)> {
         ),
         (
             "change-kafka-rule",
-            C::ChangeKafkaRule {
+            C::Old(controller::OldCommand::ChangeKafkaRule {
                 principal: principal(),
                 resource: "topic:a*".parse().unwrap(),
                 granted: flotilla_types::access::KafkaOperations::ALTER_CONFIGS,
                 revoked: flotilla_types::access::KafkaOperations::IDEMPOTENT_WRITE,
-            },
+            }),
         ),
     ];
     commands.map(|(name, command)| (name, Command::Controller(command))).into()
@@ -510,14 +520,14 @@ fn job_commands() -> Vec<(&'static str, Command)> {
         ("cancel", Queue::Cancel { group: group.clone(), created, ranges, now }),
         (
             "create_at",
-            Queue::CreateAt {
+            Queue::Old(flotilla_machine::queue::OldCommand::CreateAt {
                 group,
                 settings,
                 policy: Policy::default(),
                 paused_until: None,
                 start: Offset(9),
                 now,
-            },
+            }),
         ),
     ];
     let control = control.map(|(name, command)| (name, Command::Controller(command)));

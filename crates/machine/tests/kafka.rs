@@ -2,7 +2,7 @@
 
 use crate::harness::cluster::Cluster;
 use crate::harness::{Checked, append, batch};
-use flotilla_machine::controller::Command as C;
+use flotilla_machine::controller::{Command as C, OldCommand};
 use flotilla_machine::partitions::{Marker, Settings};
 use flotilla_machine::{Append, Command, Kind, Malformed, Outcome, level};
 use flotilla_types::error::Describe;
@@ -136,7 +136,7 @@ fn an_address_is_set_changed_and_removed() {
         assert_eq!(cluster.controller().kafka_addresses().get(&node).map(String::as_str), address);
     }
     assert!(cluster.refusal(set(Some("a b:1"))).contains("kafka.advertise"));
-    cluster.apply(C::RetireNode { node });
+    cluster.apply(C::Old(OldCommand::RetireNode { node }));
     cluster.refusal(set(Some("a:9092")));
     assert!(cluster.controller().kafka_addresses().is_empty());
 }

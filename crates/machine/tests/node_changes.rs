@@ -3,7 +3,7 @@
 use crate::harness::cluster::{COORDINATOR, Cluster, PARTITION, ids, nodes, spec, store};
 use flotilla_machine::controller::NodeState::{Active, Approved, Draining, Removed, Removing};
 use flotilla_machine::controller::{
-    Command as C, Move, MoveReason, NodeSpec, NodeState, Outcome as O, PlannedMove,
+    Command as C, Move, MoveReason, NodeSpec, NodeState, OldCommand, Outcome as O, PlannedMove,
 };
 use flotilla_types::{Generation, NodeId, ShardId};
 
@@ -55,7 +55,9 @@ fn a_joined_node_is_an_observer_until_it_is_selected() {
     cluster.report(CONTROLLER, "1,2,3,4,5", "6#1");
     assert!(!cluster.set(CONTROLLER).is_moving);
 
-    cluster.apply(C::UpdateNode { node: NodeSpec { peer: "other:7501".to_owned(), ..spec(NodeId(6)) } });
+    cluster.apply(C::Old(OldCommand::UpdateNode {
+        node: NodeSpec { peer: "other:7501".to_owned(), ..spec(NodeId(6)) },
+    }));
     assert_eq!(cluster.set(CONTROLLER).observers(), ids("6#1"), "a new address does not change the role");
 
     cluster.apply_twice(select(&[1, 2, 6]));

@@ -3,9 +3,8 @@
 use crate::replica::Replica;
 use crate::shard::Shard;
 use flotilla_machine::queue::parked::{Key, Parking};
-use flotilla_store::{Write, WriteError};
+use flotilla_store::Write;
 use flotilla_types::{JobWrite, LogIndex};
-use tokio::sync::oneshot;
 
 impl Shard {
     /// Waits until the store has the rows of an applied entry. Never returns if the store has failed.
@@ -18,24 +17,10 @@ impl Shard {
     pub fn purged_to(&self) -> Option<LogIndex> {
         self.log.purged().map(|id| LogIndex(id.index))
     }
-
-    /// Queues a write of rows that only this replica has. They are deleted when it next starts.
-    pub fn write_local_jobs(
-        &self,
-        writes: Vec<JobWrite>,
-    ) -> impl Future<Output = Result<(), WriteError>> + use<> {
-        let (done, written) = oneshot::channel();
-        // The rows of a stopped replica may be destroyed.
-        if !self.is_stopped() {
-            let write = Write::LocalJobs { shard: self.id(), writes };
-            self.replica.store.submit(write, Box::new(move |result| _ = done.send(result.map(drop))));
-        }
-        async move { written.await.unwrap_or(Err(WriteError::Closed)) }
-    }
 }
 
 impl Replica {
-    /// Deletes the rows that this replica wrote as a leader before it stopped.
+    /// Deletes the rows that a leader of an earlier release wrote only to this store. Their jobs are still in the log.
     pub fn delete_local_jobs(&self) {
         let ((from, to), mut has_rows) = (Key::all(Parking::FIRST_LOCAL_ID, u64::MAX), false);
         let found = self.store.scan_job_rows(self.shard, &from[..]..&to[..], &mut |_, _| {

@@ -95,7 +95,7 @@ pub enum Write {
         /// The shard's state as of an index, kept until it is purged.
         checkpoint: Option<(LogIndex, Bytes)>,
     },
-    /// Stores rows of parked jobs that are not replicated. Never synced by itself, because they are useless after a restart.
+    /// Changes rows of parked jobs on this replica only. Never synced by itself.
     LocalJobs { shard: ShardId, writes: Vec<JobWrite> },
     /// Replaces everything up to `applied` by a snapshot: state, index, parked jobs and checkpoints become the snapshot's,
     /// log rows up to `applied` are removed, and it becomes the purge point. One batch, synced.

@@ -138,7 +138,7 @@ fn commands() -> Vec<Command> {
         Command::AppendRound(vec![append(3), append(6)]),
         Command::Checkpoint { now: 7 },
         Command::EndTransaction(end),
-        Command::Queue(queue::Command::Configure { group: group(), policy, now: 8 }),
+        Command::Queue(queue::Command::Old(queue::OldCommand::Configure { group: group(), policy, now: 8 })),
         Command::Queue(queue::Command::Settle { group: group(), settlements, reach: Offset(6), now: 8 }),
         Command::Trim { log_start: Offset(2), now: 8 },
     ]

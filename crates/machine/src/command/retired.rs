@@ -57,7 +57,7 @@ impl Command {
                 Controller::CreateTopic { .. }
                     | Controller::RestoreTopic { .. }
                     | Controller::UpdateTopic { .. }
-                    | Controller::AddPartitions { .. }
+                    | Controller::Old(controller::OldCommand::AddPartitions { .. })
                     | Controller::GrowTopic { .. }
                     | Controller::DeleteTopic { .. }
                     | Controller::RegisterSchema(_)

@@ -1,14 +1,14 @@
 //! Commands for the controller. A command that may be proposed again, because its answer was lost, gives the
 //! same answer again.
 
-use super::GroupRecord;
 use super::move_records::PlannedMove;
 use super::node_states::NodeState;
 use super::replica_set::MembershipReport;
 use super::schedules::{PutSchedule, ScheduleDefinition, ScheduleProgress};
 use super::schemas::Registration;
+use super::{GroupRecord, OldCommand};
 use crate::encoding::{Variants, fields};
-use flotilla_types::access::{AclChanges, KafkaOperations};
+use flotilla_types::access::AclChanges;
 use flotilla_types::quota::QuotaChange;
 use flotilla_types::schema::{SchemaVersion, SubjectName, SubjectSetting};
 use flotilla_types::scram::{Credential, Mechanism};
@@ -68,12 +68,6 @@ pub enum Command {
     /// Replaces a damaged replica with a new generation on the same node.
     #[kind(59, OLDEST)]
     RebuildReplica { shard: ShardId, replica: ReplicaId },
-    /// Changes a node's addresses and rack.
-    #[kind(34, OLDEST)]
-    UpdateNode { node: NodeSpec },
-    /// Removes a node without replicas permanently: its id is never accepted again.
-    #[kind(35, OLDEST)]
-    RetireNode { node: NodeId },
     /// Creates a topic. The planner chose the places of its partitions.
     #[kind(36, OLDEST)]
     CreateTopic {
@@ -100,17 +94,8 @@ pub enum Command {
     /// Replaces a topic's settings and labels.
     #[kind(37, OLDEST)]
     UpdateTopic { topic: TopicId, config: TopicSettings, labels: BTreeMap<String, String> },
-    /// Adds partitions at the end.
-    #[kind(38, OLDEST)]
-    AddPartitions {
-        topic: TopicId,
-        /// The number of partitions before. If the topic has these and the new ones already, nothing is
-        /// added.
-        from: u32,
-        /// The nodes of each new partition.
-        placement: Vec<Vec<NodeId>>,
-    },
-    /// Like `AddPartitions`, and records that message IDs may be in the partitions of the count `from` until `until`.
+    /// Adds partitions after the first `from`, unless the topic already has them. Records that message IDs may be in the
+    /// partitions of the count `from` until `until`.
     #[kind(146, OLDEST)]
     GrowTopic { topic: TopicId, from: u32, placement: Vec<Vec<NodeId>>, now: TimestampMs, until: TimestampMs },
     /// Sets whether a topic gets further replicas when nodes join.
@@ -191,9 +176,6 @@ pub enum Command {
         resource: ResourcePattern,
         operations: Operations,
     },
-    /// Takes operations on a resource away from a principal. Other rules may still allow them.
-    #[kind(48, OLDEST)]
-    Revoke { principal: String, resource: ResourcePattern, operations: Operations },
     /// Limits what a principal uses. A quota without any limit is none.
     #[kind(49, OLDEST)]
     SetQuota {
@@ -213,20 +195,9 @@ pub enum Command {
     /// Sets the advertised `host:port` of a node's Kafka listener, or removes it.
     #[kind(63, OLDEST)]
     SetKafkaAddress { node: NodeId, address: Option<String> },
-    /// Changes the listed limits of a quota, and keeps the others. 0 removes a limit.
-    #[kind(128, OLDEST)]
-    AlterQuota { principal: String, produce_bytes: Option<u64>, fetch_bytes: Option<u64> },
     /// Sets or removes a SCRAM credential.
     #[kind(129, OLDEST)]
     SetPassword { principal: String, mechanism: Mechanism, credential: Option<Credential> },
-    /// Grants and revokes operations that only Kafka has.
-    #[kind(130, OLDEST)]
-    ChangeKafkaRule {
-        principal: String,
-        resource: ResourcePattern,
-        granted: KafkaOperations,
-        revoked: KafkaOperations,
-    },
     /// Creates a schedule that is first due at `next`, or paused. A repeat with the same `request` succeeds.
     #[kind(132, OLDEST)]
     CreateSchedule {
@@ -267,6 +238,8 @@ pub enum Command {
     /// Retires the cluster, records the progress of that, or with `None` makes it writable again.
     #[kind(148, OLDEST)]
     SetRetirement(Option<super::Retirement>),
+    #[flatten]
+    Old(OldCommand),
 }
 
 /// A node as an operator describes it.

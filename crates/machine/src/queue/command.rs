@@ -2,11 +2,9 @@
 //! names the hand-out that it ends, and each hand-out ends once.
 
 use super::parked::Park;
-use super::policy::Policy;
 use super::record::Cause;
-use super::settings::{Setting, Settings};
 use super::staged::Stage;
-use super::{Definition, Lease};
+use super::{Definition, Lease, OldCommand};
 use crate::encoding::Variants;
 use flotilla_types::{GroupId, LogIndex, Offset, TimestampMs};
 use std::sync::Arc;
@@ -33,38 +31,10 @@ pub enum Command {
     /// Moves jobs between memory and the store.
     #[kind(127, OLDEST)]
     Park(Box<Park>),
-    /// Makes a group that is not there, which begins with the first record that is kept.
-    #[kind(113, OLDEST)]
-    Configure {
-        group: GroupId,
-        /// From now on; absent = as it is, or the defaults.
-        policy: Option<Policy>,
-        /// The leader's clock.
-        now: TimestampMs,
-    },
     /// Forgets all that is known of a group.
     #[kind(114, OLDEST)]
     Delete {
         group: GroupId,
-        /// The leader's clock.
-        now: TimestampMs,
-    },
-    /// Pauses or resumes a group. The leader enforces the pause; settlements are still accepted.
-    #[kind(115, OLDEST)]
-    Pause {
-        group: GroupId,
-        /// The end of the pause, in cluster time. `None` resumes the group.
-        until: Option<TimestampMs>,
-        /// The leader's clock.
-        now: TimestampMs,
-    },
-    /// Creates a group that is paused in its other partitions. Has no effect if the group exists.
-    #[kind(116, OLDEST)]
-    CreatePaused {
-        group: GroupId,
-        policy: Policy,
-        /// The end of the pause, in cluster time.
-        until: TimestampMs,
         /// The leader's clock.
         now: TimestampMs,
     },
@@ -77,35 +47,6 @@ pub enum Command {
         /// Also reopens all records from the offset on, and invalidates all delivery ids. The leader must not retry
         /// this command.
         rewind: bool,
-        /// The leader's clock.
-        now: TimestampMs,
-    },
-    /// Dead-letters expired records that were never delivered. Unlike a settlement, it does not advance the reach.
-    #[kind(118, OLDEST)]
-    Expire {
-        group: GroupId,
-        /// The records. Each has its own result.
-        offsets: Vec<Offset>,
-        /// The leader's clock.
-        now: TimestampMs,
-    },
-    /// Creates a group with its settings, so that it never delivers without them. Has no effect if the group exists.
-    #[kind(119, OLDEST)]
-    Create {
-        group: GroupId,
-        settings: Settings,
-        policy: Policy,
-        /// The end of its pause in other partitions, in cluster time.
-        paused_until: Option<TimestampMs>,
-        /// The leader's clock.
-        now: TimestampMs,
-    },
-    /// Changes some settings of a group.
-    #[kind(120, OLDEST)]
-    Update {
-        group: GroupId,
-        /// The new values.
-        changes: Vec<Setting>,
         /// The leader's clock.
         now: TimestampMs,
     },
@@ -134,8 +75,7 @@ pub enum Command {
         /// The leader's clock.
         now: TimestampMs,
     },
-    /// Creates a group or replaces its definition, and starts its [`super::Tracking`]. From feature level 16, it replaces
-    /// all other commands that create, configure or pause a user's group.
+    /// Creates a group or replaces its definition, and starts its [`super::Tracking`].
     #[kind(125, OLDEST)]
     Define {
         group: GroupId,
@@ -145,19 +85,8 @@ pub enum Command {
         /// The leader's clock.
         now: TimestampMs,
     },
-    /// Like `Create`, for a group that starts at an offset.
-    #[kind(124, OLDEST)]
-    CreateAt {
-        group: GroupId,
-        settings: Settings,
-        policy: Policy,
-        /// The end of its pause in other partitions, in cluster time.
-        paused_until: Option<TimestampMs>,
-        /// The first offset to deliver, which is clamped to the log.
-        start: Offset,
-        /// The leader's clock.
-        now: TimestampMs,
-    },
+    #[flatten]
+    Old(OldCommand),
 }
 
 /// One decision about a record, or a range of them.
@@ -240,21 +169,15 @@ impl Command {
     pub fn now(&self) -> TimestampMs {
         match self {
             Self::Settle { now, .. }
-            | Self::Configure { now, .. }
             | Self::Delete { now, .. }
-            | Self::Pause { now, .. }
-            | Self::CreatePaused { now, .. }
             | Self::Seek { now, .. }
-            | Self::Expire { now, .. }
-            | Self::Create { now, .. }
-            | Self::Update { now, .. }
             | Self::Cancel { now, .. }
             | Self::Drop { now, .. }
-            | Self::CreateAt { now, .. }
             | Self::Define { now, .. }
             | Self::Skip { now, .. } => *now,
             Self::Stage(stage) => stage.now,
             Self::Park(park) => park.now,
+            Self::Old(command) => command.now(),
         }
     }
 }

@@ -8,7 +8,6 @@ mod skip;
 mod tracked;
 
 pub use pending::PENDING_MAX;
-pub use room::limits_results;
 pub use tracked::{ERROR_MAX_BYTES, FATES_MAX};
 
 use super::command::{End, Settlement};
@@ -27,6 +26,7 @@ use crate::outcome::Broken;
 use crate::row::{self, RowKind};
 use bytes::Bytes;
 use flotilla_types::{GroupId, JobWrite, LogIndex, Offset, TimestampMs, WriteSet};
+use room::limits_results;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub struct Queue {
     /// Records that came back, or are dead.
     pub(super) returned: BTreeMap<Offset, Record>,
     /// Of these, the dead ones.
-    dead: BTreeSet<Offset>,
+    pub(super) dead: BTreeSet<Offset>,
     /// Settlements of open transactions. Their records are neither settled nor dead.
     pub(super) pending: BTreeMap<Offset, Pending>,
     /// Records that were deleted before they were settled.
@@ -277,29 +277,6 @@ impl Queue {
         }
     }
 
-    /// Dead-letters an expired record that no worker can hold.
-    pub(super) fn expire(
-        &mut self,
-        step: &Step<'_>,
-        offset: Offset,
-        touched: &mut Touched,
-    ) -> Result<Settled, Refusal> {
-        if offset >= step.next_offset {
-            return Err(Refusal::NotThere { offset });
-        }
-        if self.is_closed(offset) {
-            return Err(Refusal::Settled { offset });
-        }
-        if self.dead.contains(&offset) {
-            return Err(Refusal::Dead { offset });
-        }
-        if offset < self.head.reach || self.returned.contains_key(&offset) {
-            return Err(Refusal::Stale { offset });
-        }
-        self.check_room_for_dead()?;
-        Ok(self.bury(step, (offset, Record::default()), (Cause::Expired, ""), touched))
-    }
-
     /// The record, if this names its latest hand-out.
     fn held(&self, offset: Offset, since: LogIndex) -> Result<Record, Refusal> {
         if self.is_closed(offset) {
@@ -389,7 +366,7 @@ impl Queue {
     }
 
     /// The record is not handed out any more, and stays until it is written to the dead-letter topic.
-    fn bury(
+    pub(super) fn bury(
         &mut self,
         step: &Step<'_>,
         (offset, record): (Offset, Record),

@@ -207,8 +207,8 @@ fn control(words: &Words<'_>, now: i64) -> controller::Command {
         "register" => {
             C::RegisterNode { node: spec(), store: StoreId::from_number(u128::from(words.must("store"))) }
         }
-        "update-node" => C::UpdateNode { node: spec() },
-        "retire" => C::RetireNode { node: NodeId(words.must("node") as u32) },
+        "update-node" => C::Old(controller::OldCommand::UpdateNode { node: spec() }),
+        "retire" => C::Old(controller::OldCommand::RetireNode { node: NodeId(words.must("node") as u32) }),
         "create" => C::CreateTopic {
             name: TopicName::new(words.text("topic").unwrap()).unwrap(),
             config: config(words),
@@ -218,11 +218,11 @@ fn control(words: &Words<'_>, now: i64) -> controller::Command {
             request: u128::from(words.number("request").unwrap_or(0)),
         },
         "update" => C::UpdateTopic { topic: topic(), config: config(words), labels: words.labels() },
-        "add" => C::AddPartitions {
+        "add" => C::Old(controller::OldCommand::AddPartitions {
             topic: topic(),
             from: words.must("from") as u32,
             placement: words.placement("partitions"),
-        },
+        }),
         "delete" => C::DeleteTopic { topic: topic() },
         "place" => C::PlaceReplicas {
             shard: ShardId(words.must("shard") as u32),
@@ -247,7 +247,7 @@ fn control(words: &Words<'_>, now: i64) -> controller::Command {
             if words.verb == "grant" {
                 C::Grant { principal, resource, operations }
             } else {
-                C::Revoke { principal, resource, operations }
+                C::Old(controller::OldCommand::Revoke { principal, resource, operations })
             }
         }
         "quota" => {

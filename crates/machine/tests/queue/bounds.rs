@@ -4,8 +4,8 @@ use super::transactions::{marker, rejected, stage};
 use super::world::{FIRST, World, group};
 use crate::harness::append;
 use flotilla_machine::queue::{
-    Cause, Command, DEAD_MAX, End, GROUPS_MAX, InvalidPolicy, Outcome, PENDING_MAX, Policy, RANGES_MAX,
-    RETURNED_MAX, Refusal, Settled, Settlement,
+    Cause, Command, DEAD_MAX, End, GROUPS_MAX, InvalidPolicy, OldCommand, Outcome, PENDING_MAX, Policy,
+    RANGES_MAX, RETURNED_MAX, Refusal, Settled, Settlement,
 };
 use flotilla_machine::{Command as Entry, Kind, Outcome as Applied, Shard};
 use flotilla_types::{FeatureLevel, GroupId, LogId, LogIndex, Offset, Reason, Term, error::Describe};
@@ -39,7 +39,7 @@ fn end_all(
 fn filled(records: u32) -> Shard {
     let mut shard = Shard::new(Kind::Partition);
     apply(&mut shard, &Entry::Append(append(records, 0)));
-    tell(&mut shard, Command::Configure { group: group(), policy: None, now: 0 });
+    tell(&mut shard, Command::Old(OldCommand::Configure { group: group(), policy: None, now: 0 }));
     shard
 }
 
@@ -99,7 +99,7 @@ fn from_level_17_no_limit_refuses_the_result_of_a_worker() {
         apply(&mut full, &Entry::AdoptLevel(level));
         for (offset, (how, max_deliveries)) in (free + 10..).step_by(4).zip(&results) {
             let policy = Some(Policy { max_deliveries: *max_deliveries, ..Policy::default() });
-            tell(&mut full, Command::Configure { group: group(), policy, now: 0 });
+            tell(&mut full, Command::Old(OldCommand::Configure { group: group(), policy, now: 0 }));
             let settled = end_all(&mut full, offset..=offset, how).remove(0).err();
             let Outcome::Staged(mut staged) = tell(&mut full, stage((5, 0), offset + 2..offset + 3, how))
             else {
@@ -148,7 +148,7 @@ fn a_partition_has_room_for_so_many_groups() {
     let mut shard = Shard::new(Kind::Partition);
     let mut make = |number: usize| {
         let group = GroupId::new(&format!("g{number}")).unwrap();
-        tell(&mut shard, Command::Configure { group, policy: None, now: 0 })
+        tell(&mut shard, Command::Old(OldCommand::Configure { group, policy: None, now: 0 }))
     };
     assert!((0..GROUPS_MAX).all(|number| matches!(make(number), Outcome::Configured { .. })));
     assert!(matches!(make(GROUPS_MAX), Outcome::Refused(Refusal::Full { limit: GROUPS_MAX, .. })));
@@ -159,7 +159,8 @@ fn a_partition_has_room_for_so_many_groups() {
 fn policies_that_cannot_work_are_refused_by_the_partition_itself() {
     let mut world = World::new(1, Policy::default());
     let policy = Policy { lease_ms: 0, ..Policy::default() };
-    let refused = world.tell(Command::Configure { group: group(), policy: Some(policy), now: 0 });
+    let refused =
+        world.tell(Command::Old(OldCommand::Configure { group: group(), policy: Some(policy), now: 0 }));
     let Outcome::Refused(Refusal::Policy(InvalidPolicy { field, .. })) = refused else {
         panic!("{refused:?}")
     };

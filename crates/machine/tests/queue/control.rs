@@ -1,16 +1,18 @@
 //! The commands of feature level 5: pause, seek and the expiry of undelivered records.
 
 use super::world::{FIRST, World, failed, group};
-use flotilla_machine::queue::{Cause, Command, End, Outcome, Policy, Refusal, Settled, Settlement};
+use flotilla_machine::queue::{
+    Cause, Command, End, OldCommand, Outcome, Policy, Refusal, Settled, Settlement,
+};
 use flotilla_machine::{Command as Entry, level};
 use flotilla_types::{FeatureLevel, Offset};
 
 fn pause(until: Option<i64>) -> Command {
-    Command::Pause { group: group(), until, now: 2 }
+    Command::Old(OldCommand::Pause { group: group(), until, now: 2 })
 }
 
 fn create_paused(until: i64) -> Command {
-    Command::CreatePaused { group: group(), policy: Policy::default(), until, now: 2 }
+    Command::Old(OldCommand::CreatePaused { group: group(), policy: Policy::default(), until, now: 2 })
 }
 
 fn seek(to: u64, rewind: bool) -> Command {
@@ -18,13 +20,18 @@ fn seek(to: u64, rewind: bool) -> Command {
 }
 
 fn expire(offsets: &[u64]) -> Command {
-    Command::Expire { group: group(), offsets: offsets.iter().copied().map(Offset).collect(), now: 2 }
+    Command::Old(OldCommand::Expire {
+        group: group(),
+        offsets: offsets.iter().copied().map(Offset).collect(),
+        now: 2,
+    })
 }
 
 #[test]
 fn encodings_are_stable() {
     let number = |value: u64| value.to_le_bytes().to_vec();
-    let configure = Command::Configure { group: group(), policy: Some(Policy::default()), now: 2 };
+    let configure =
+        Command::Old(OldCommand::Configure { group: group(), policy: Some(Policy::default()), now: 2 });
     let configure = Entry::Queue(configure).encode();
     let policy = configure[8..configure.len() - 8].to_vec();
     for (command, kind, fields) in [
@@ -51,7 +58,8 @@ fn encodings_are_stable() {
 fn a_pause_lasts_until_its_end_a_resume_or_the_deletion_of_the_group() {
     let mut world = World::new(1, Policy::default());
     let delete = Command::Delete { group: group(), now: 2 };
-    let configure = Command::Configure { group: group(), policy: Some(Policy::default()), now: 2 };
+    let configure =
+        Command::Old(OldCommand::Configure { group: group(), policy: Some(Policy::default()), now: 2 });
     for (commands, expected) in [
         (vec![create_paused(9)], None),
         (vec![pause(Some(9)), configure.clone(), seek(0, true)], Some(9)),

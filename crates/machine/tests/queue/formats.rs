@@ -2,7 +2,7 @@
 
 use super::world::group;
 use crate::harness::{Checked, append};
-use flotilla_machine::queue::{Backoff, Cause, Command, End, Policy, Settlement};
+use flotilla_machine::queue::{Backoff, Cause, Command, End, OldCommand, Policy, Settlement};
 use flotilla_machine::{Command as Entry, Kind, Shard};
 use flotilla_types::{LogId, LogIndex, Offset, TopicName};
 use std::fmt::Write;
@@ -52,7 +52,7 @@ fn commands() -> [(Command, &'static str); 3] {
              00",
         ),
         (
-            Command::Configure { group: group(), policy: Some(policy()), now: 1 },
+            Command::Old(OldCommand::Configure { group: group(), policy: Some(policy()), now: 1 }),
             "0171010000006701307500000000000003000000d007000001e803000000000000e0930400000000\
              0000000000000000409a9999999999c93f010400000064656164010100000000000000",
         ),
@@ -78,7 +78,7 @@ fn filled() -> Checked {
     let mut partition = Checked::new(Kind::Partition);
     partition.apply(&Entry::Append(append(10, 0))).unwrap();
     let mut tell = |command| partition.apply(&Entry::Queue(command)).unwrap();
-    tell(Command::Configure { group: group(), policy: Some(policy()), now: 0 });
+    tell(Command::Old(OldCommand::Configure { group: group(), policy: Some(policy()), now: 0 }));
     tell(Command::Settle { group: group(), settlements: Vec::new(), reach: Offset(64), now: 0 });
     let failed = End::Failed { delay_ms: 50, reason: "no".to_owned(), delivered_at: 900 };
     let rejected =

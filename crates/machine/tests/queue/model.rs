@@ -5,7 +5,7 @@
 //! keep what they were given, and settle it when and as often as chance has it.
 
 use super::world::{World, failed, group};
-use flotilla_machine::queue::{Command, End, Policy, Settled, Settlement};
+use flotilla_machine::queue::{Command, End, OldCommand, Policy, Settled, Settlement};
 use flotilla_types::random::Seeded;
 use flotilla_types::{LogIndex, Offset, Random};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +45,7 @@ impl Run {
         let now = world.time;
         world.tell(Command::Delete { group: group(), now });
         let policy = Some(Policy { max_deliveries: 3, ..Policy::default() });
-        world.tell(Command::Configure { group: group(), policy, now });
+        world.tell(Command::Old(OldCommand::Configure { group: group(), policy, now }));
         let leader = Self::elected(&world);
         Self {
             world,

@@ -3,7 +3,7 @@
 use super::world::{FIRST, PAUSE, World, failed, group};
 use crate::harness::{Checked, append, batch};
 use flotilla_machine::partitions::Partition;
-use flotilla_machine::queue::{self, End, Policy};
+use flotilla_machine::queue::{self, End, OldCommand, Policy};
 use flotilla_machine::{Append, Command, Kind, Outcome, groups};
 use flotilla_types::{Offset, ProducerId};
 
@@ -101,6 +101,6 @@ fn a_discard_counts_each_unsettled_record_once() {
     }
     assert_eq!(world.open(), [9]);
     world.tell(queue::Command::Delete { group: group(), now: 0 });
-    world.tell(queue::Command::Configure { group: group(), policy: None, now: 0 });
+    world.tell(queue::Command::Old(OldCommand::Configure { group: group(), policy: None, now: 0 }));
     assert_eq!(world.queue().dropped(), 0);
 }

@@ -1,7 +1,9 @@
 //! The settings of a group, and the command that skips the records that its filter excludes.
 
 use super::world::{FIRST, World, failed, group};
-use flotilla_machine::queue::{Cause, Command, End, Outcome, Policy, Setting, Settings, Settlement};
+use flotilla_machine::queue::{
+    Cause, Command, End, OldCommand, Outcome, Policy, Setting, Settings, Settlement,
+};
 use flotilla_machine::{Command as Entry, level};
 use flotilla_types::{FeatureLevel, Offset};
 
@@ -11,11 +13,17 @@ fn filter(text: &str) -> Setting {
 
 fn create(setting: Setting) -> Command {
     let settings = Settings::default().with(&[setting]);
-    Command::Create { group: group(), settings, policy: Policy::default(), paused_until: None, now: 2 }
+    Command::Old(OldCommand::Create {
+        group: group(),
+        settings,
+        policy: Policy::default(),
+        paused_until: None,
+        now: 2,
+    })
 }
 
 fn update(setting: Setting) -> Command {
-    Command::Update { group: group(), changes: vec![setting], now: 2 }
+    Command::Old(OldCommand::Update { group: group(), changes: vec![setting], now: 2 })
 }
 
 fn skip(filter_hash: u64, from: u64, to: u64) -> Command {
@@ -25,7 +33,8 @@ fn skip(filter_hash: u64, from: u64, to: u64) -> Command {
 #[test]
 fn encodings_are_stable() {
     let number = |value: u64| value.to_le_bytes().to_vec();
-    let configure = Command::Configure { group: group(), policy: Some(Policy::default()), now: 2 };
+    let configure =
+        Command::Old(OldCommand::Configure { group: group(), policy: Some(Policy::default()), now: 2 });
     let configure = Entry::Queue(configure).encode();
     let policy = configure[8..configure.len() - 8].to_vec();
     let one = || vec![1, 0, 0, 0];
@@ -55,7 +64,8 @@ fn encodings_are_stable() {
 #[test]
 fn only_an_update_or_a_deletion_changes_the_settings() {
     let mut world = World::new(1, Policy::default());
-    let configure = || Command::Configure { group: group(), policy: Some(Policy::default()), now: 2 };
+    let configure =
+        || Command::Old(OldCommand::Configure { group: group(), policy: Some(Policy::default()), now: 2 });
     let delete = || Command::Delete { group: group(), now: 2 };
     for (commands, expected) in [
         (vec![create(filter("a"))], None),

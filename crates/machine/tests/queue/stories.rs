@@ -1,7 +1,9 @@
 //! What becomes of single records.
 
 use super::world::{FIRST, PAUSE, World, failed, group, since};
-use flotilla_machine::queue::{Cause, Command, End, Outcome, Policy, Refusal, Settled, Settlement};
+use flotilla_machine::queue::{
+    Cause, Command, End, OldCommand, Outcome, Policy, Refusal, Settled, Settlement,
+};
 use flotilla_types::{LogIndex, Offset, Reason, error::Describe};
 
 #[test]
@@ -131,7 +133,7 @@ fn a_group_made_again_is_another_and_begins_with_what_is_kept() {
     assert_eq!(world.tell(delete()), Outcome::Deleted { existed: false });
     let gone = world.tell(Command::Settle { group: group(), settlements: vec![], reach: Offset(9), now });
     assert_eq!(gone, Outcome::Refused(Refusal::UnknownGroup(group())));
-    world.tell(Command::Configure { group: group(), policy: None, now });
+    world.tell(Command::Old(OldCommand::Configure { group: group(), policy: None, now }));
     assert!(world.queue().created() > created);
     assert_eq!((world.queue().policy(), world.open()), (&Policy::default(), vec![1, 2, 3]));
     assert_eq!(

@@ -3,7 +3,9 @@
 use super::formats::hex;
 use super::world::{FIRST, World, failed, group};
 use flotilla_machine::partitions::Marker;
-use flotilla_machine::queue::{Cause, Command, End, Outcome, Policy, Refusal, Setting, Stage, Staged};
+use flotilla_machine::queue::{
+    Cause, Command, End, OldCommand, Outcome, Policy, Refusal, Setting, Stage, Staged,
+};
 use flotilla_machine::{Command as Entry, level};
 use flotilla_types::error::Describe;
 use flotilla_types::{FeatureLevel, LogIndex, Offset, ProducerEpoch, ProducerId, Reason, TransactionalId};
@@ -129,7 +131,7 @@ fn seeks_trims_and_deletions_override_a_pending_settlement() {
         for commit in [true, false] {
             let mut world = world_with(&End::Acknowledged);
             world.partition.apply(&entry).unwrap();
-            world.tell(Command::Configure { group: group(), policy: None, now });
+            world.tell(Command::Old(OldCommand::Configure { group: group(), policy: None, now }));
             world.reach(3);
             let retried = world.tell(stage((5, 0), 1..2, &End::Acknowledged));
             assert!(matches!(retried, Outcome::Staged(results) if results[0].is_err()), "{entry:?}");
@@ -143,7 +145,7 @@ fn seeks_trims_and_deletions_override_a_pending_settlement() {
 fn a_filter_does_not_skip_a_pending_record() {
     let mut world = world_with(&rejected());
     let changes = vec![Setting::Filter(Some("key = 'a'".to_owned()))];
-    world.tell(Command::Update { group: group(), changes, now: 1_000 });
+    world.tell(Command::Old(OldCommand::Update { group: group(), changes, now: 1_000 }));
     let filter_hash = flotilla_machine::queue::filter_hash(world.queue().settings()).unwrap();
     world.tell(Command::Skip {
         group: group(),

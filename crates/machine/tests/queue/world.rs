@@ -1,7 +1,9 @@
 //! A partition with one queue group, with a replica that is loaded anew after every entry.
 
 use crate::harness::{Checked, append};
-use flotilla_machine::queue::{Command, End, Outcome, Policy, Queue, Refusal, Settled, Settlement};
+use flotilla_machine::queue::{
+    Command, End, OldCommand, Outcome, Policy, Queue, Refusal, Settled, Settlement,
+};
 use flotilla_machine::{Command as Entry, Kind, Outcome as Applied};
 use flotilla_types::{GroupId, LogIndex, Offset};
 
@@ -22,7 +24,11 @@ impl World {
     pub fn new(records: u32, policy: Policy) -> Self {
         let mut world = Self { partition: Checked::new(Kind::Partition), time: 1_000 };
         world.append(records);
-        let configured = world.tell(Command::Configure { group: group(), policy: Some(policy), now: 1_000 });
+        let configured = world.tell(Command::Old(OldCommand::Configure {
+            group: group(),
+            policy: Some(policy),
+            now: 1_000,
+        }));
         assert!(matches!(configured, Outcome::Configured { .. }), "{configured:?}");
         world.reach(1 << 20);
         world

@@ -154,7 +154,7 @@ impl Access {
         Ok(Outcome::AccessSet)
     }
 
-    /// Applies a command of feature level 15 or lower.
+    /// Changes the operations that one ACL allows.
     pub(in crate::controller) fn change_acl(
         &mut self,
         (principal, resource): Key<'_>,

@@ -78,19 +78,6 @@ impl Quotas {
         self.change(&QuotaChange::replacing(QuotaEntity::new(principal, ""), limits), changes)
     }
 
-    /// The partial change of feature level 15, whose result inherits nothing.
-    pub(in crate::controller) fn alter(
-        &mut self,
-        principal: &str,
-        produce_bytes: Option<u64>,
-        fetch_bytes: Option<u64>,
-        changes: &mut WriteSet,
-    ) -> Result<Outcome, Refusal> {
-        let quota =
-            QuotaLimits { produce_bytes, fetch_bytes, requests: None }.resolve(self.get(principal, ""));
-        self.set(principal, quota.into(), changes)
-    }
-
     pub(in crate::controller) fn change(
         &mut self,
         change: &QuotaChange,

@@ -8,7 +8,7 @@ use crate::queue::{End, Record, Refusal, Step};
 use flotilla_types::{FeatureLevel, Offset};
 
 /// Whether a partition of this level can refuse a worker's result for lack of room.
-pub fn limits_results(level: FeatureLevel) -> bool {
+pub(super) fn limits_results(level: FeatureLevel) -> bool {
     level < crate::level::V0_4
 }
 
@@ -39,7 +39,7 @@ impl Queue {
         }
     }
 
-    pub(super) fn check_room_for_dead(&self) -> Result<(), Refusal> {
+    pub(in crate::queue) fn check_room_for_dead(&self) -> Result<(), Refusal> {
         let what = "records of the group in the partition that wait to be written to the dead-letter topic";
         if self.has_room_for_dead() { Ok(()) } else { Err(Refusal::Full { what, limit: DEAD_MAX }) }
     }

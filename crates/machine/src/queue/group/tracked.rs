@@ -31,14 +31,6 @@ impl Queue {
         })
     }
 
-    /// Whether a worker may hold the delivery of an unsettled record that became available at `since`.
-    pub fn may_be_leased(&self, offset: Offset, since: LogIndex) -> bool {
-        match self.tracking {
-            Some(start) => self.lease(offset).is_some() || (offset < start.reach && since <= start.since),
-            None => offset < self.head.reach,
-        }
-    }
-
     pub fn fate(&self, offset: Offset) -> Option<&Fate> {
         self.fates.get(offset)
     }

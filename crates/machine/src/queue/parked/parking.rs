@@ -1,6 +1,6 @@
 //! What memory has about a group's parked jobs, and the row writes that keep it exact.
 
-use super::change::{Change, Park};
+use super::change::Park;
 use super::job::{Fields, Job, Place, RecordCopy};
 use super::key::{Index, Key};
 use super::totals::{Totals, measure};
@@ -67,13 +67,8 @@ pub(in crate::queue) struct Writes {
 }
 
 impl Parking {
-    /// The IDs from this one on are those of rows that are not replicated.
+    /// The IDs from this one on are those of rows that leaders below feature level 17 wrote only to their own store.
     pub const FIRST_LOCAL_ID: u64 = 1 << 63;
-
-    /// For a leader below feature level 17, which writes the rows only to its own store. `name` identifies the group.
-    pub fn local(name: u64) -> Self {
-        Self { head: Head { id: name | Self::FIRST_LOCAL_ID, ..Head::default() }, keys: BTreeSet::new() }
-    }
 
     /// The start of the keys of its rows: the entry that first parked a job, or 0.
     pub fn id(&self) -> u64 {
@@ -136,30 +131,6 @@ impl Parking {
     /// The hashes of the keys whose first parked job may be blocked. Nothing else would lead a new leader to such a job.
     pub fn keys(&self) -> &BTreeSet<u64> {
         &self.keys
-    }
-
-    /// Applies a command to a [`Parking::local`], whose jobs stay open in the replicated state. Records are not copied.
-    pub fn apply_local(
-        &mut self,
-        park: &Park,
-        record_of: impl Fn(Offset) -> Option<Record>,
-    ) -> Vec<JobWrite> {
-        let mut writes = Writes::default();
-        self.begin(park, LogIndex(0), &mut writes);
-        for change in &park.changes {
-            match change {
-                Change::Park { offset, fields, place, .. } => {
-                    self.add(*offset, (*fields, *place), None, record_of(*offset), &mut writes);
-                }
-                Change::Take { job } => self.remove(job, &mut writes),
-                Change::Move { job, fields, place, .. } => {
-                    self.rewrite(job, (*fields, *place), None, &mut writes);
-                }
-                Change::Keep { .. } => {}
-            }
-        }
-        self.finish(park, &mut writes);
-        writes.rows
     }
 
     /// Precedes the changes of a command.
