@@ -9,7 +9,11 @@
 //! Each step can be interrupted and repeated. The last two are proposals, so they follow the old entries in the log, and every
 //! replica applies them at the same index. A new cluster starts with an empty controller, and also takes the second step.
 
+#[cfg(test)]
+mod controller_tests;
 mod queues;
+#[cfg(test)]
+mod tests;
 
 use crate::core::Core;
 use crate::core::control::{Error, read_state};

@@ -23,6 +23,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
 
+/// Approximate maximum size of a packet of frames. Larger packets would delay other traffic on the same connection.
+const PACKET_BYTES: usize = 1 << 20;
 /// Largest packet taken or sent: frames with several of the largest batches still fit.
 pub(super) const PACKET_MAX_BYTES: usize = 128 << 20;
 
@@ -479,7 +481,7 @@ impl Keeper {
                 if hello.is_some() {
                     return Some((wire::Packet { hello, ..wire::Packet::default() }, None));
                 }
-                let mut packet = connection.queue.pop(shared.settings.packet_bytes.get()).await;
+                let mut packet = connection.queue.pop(PACKET_BYTES).await;
                 packet.wire.synced_batch = shared.registry.synced_batch();
                 let metrics = &shared.metrics;
                 metrics.link_packets.get_or_create(&labels).inc();

@@ -54,8 +54,10 @@ pub(super) fn fit(config: &mut Config) -> u32 {
     let inherited = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count) as u64;
     let nodes = config.nodes().len() as u64;
     let data = data_connections(threads(config.peer.threads), config.peer.connections, nodes as usize) as u64;
-    let reserved =
-        RESERVED + inherited + (PER_PEER - 1 + data) * nodes + 4 * u64::from(config.store.background_jobs);
+    let reserved = RESERVED
+        + inherited
+        + (PER_PEER - 1 + data) * nodes
+        + 4 * u64::from(flotilla_broker::store::BACKGROUND_JOBS);
     let web = if config.listen.web.is_empty() { 0 } else { u64::from(config.limits.web_connections) };
     let kafka = if config.listen.kafka.is_empty() { 0 } else { u64::from(config.limits.kafka_connections) };
     let wanted = Shares {

@@ -113,9 +113,7 @@ pub(super) fn to_wire(topic: &TopicName, job: Job) -> v1::Job {
     }
 }
 
-pub(super) fn cancelled_to_wire(
-    CancelPage { counts, covers_leased, next_page_token }: CancelPage,
-) -> v1::CancelResponse {
+pub(super) fn cancelled_to_wire(CancelPage { counts, next_page_token }: CancelPage) -> v1::CancelResponse {
     v1::CancelResponse {
         cancelled: counts.cancelled as i64,
         leased: counts.leased as i64,
@@ -123,7 +121,7 @@ pub(super) fn cancelled_to_wire(
         replayed: counts.replayed as i64,
         archiving: counts.archiving as i64,
         next_page_token,
-        covers_leased,
+        covers_leased: true,
     }
 }
 

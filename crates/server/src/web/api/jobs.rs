@@ -85,7 +85,7 @@ pub(super) async fn cancel(
         "pending_commit": page.counts.pending_commit,
         "replayed": page.counts.replayed,
         "archiving": page.counts.archiving,
-        "covers_leased": page.covers_leased,
+        "covers_leased": true,
         "next_page_token": page.next_page_token,
     }))
 }
