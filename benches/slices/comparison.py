@@ -31,17 +31,6 @@ from .usage import filesystem
 from .workloads import WORKLOADS
 
 PAGE, README = ROOT / "docs/reference/benchmarks.md", ROOT / "README.md"
-# The names of workloads and servers in release 0.2.0.
-EARLIER_WORKS = {
-    "a1": "produce-1",
-    "a12": "produce",
-    "s1": "produce-small",
-    "s12": "produce-small",
-    "b": "latency",
-    "c": "latency",
-}
-EARLIER_WORKS |= {"d1": "read", "d12": "read", "f": "killed", "g": "memory", "h1": "queue", "h50": "queue", "i": "delivery"}
-EARLIER_SERVERS = {"flotilla-kafka": ["kafka-produce", "kafka-read"], "flotilla-rust": [FEATURES], "flotilla-tls": [FEATURES]}
 # An estimate for starting a cluster of each server, without Kafka's warm-up.
 START_SECONDS = 45
 
@@ -85,7 +74,6 @@ def create_parser() -> argparse.ArgumentParser:
     add("--servers", metavar="NAME,...", help=", ".join(PEERS))
     add("--works", metavar="NAME,...", help=", ".join([*WORKLOADS, FEATURES]))
     add("--kafka", action="store_true", help="only batched produce and reads against Kafka, over gRPC and with a Kafka client")
-    add("--repeats", help=argparse.SUPPRESS)  # Without effect: the intervals show the noise.
     add_sizes(parser)
     return parser
 
@@ -95,9 +83,8 @@ def plan(parser: argparse.ArgumentParser, given: argparse.Namespace) -> list[tup
     servers = given.servers.split(",") if given.servers else ["kafka-fsync", "kafka-default"] if given.kafka else list(PEERS)
     works = [*WORKLOADS, FEATURES] if not given.kafka else ["produce", "produce-1", "read", "kafka-produce", "kafka-read"]
     if given.works:
-        works = [EARLIER_WORKS.get(name, name) for name in given.works.split(",")]
-        works += [name for server in servers for name in EARLIER_SERVERS.get(server, ())]
-    if unknown := set(servers) - {FLOTILLA, *PEERS, *EARLIER_SERVERS} | set(works) - {*WORKLOADS, FEATURES}:
+        works = given.works.split(",")
+    if unknown := set(servers) - {FLOTILLA, *PEERS} | set(works) - {*WORKLOADS, FEATURES}:
         parser.error(f"unknown server or workload {min(unknown)}; to compare builds, use benches/speed")
     tasks = [(FLOTILLA, FEATURES)] if FEATURES in works and (given.works or not given.servers) else []
     for group in by_cluster([name for name in PEERS if name in servers]):

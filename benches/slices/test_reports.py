@@ -1,21 +1,15 @@
-"""Tests of the statistics, the schedule, the page and the aliases. They start no server."""
+"""Tests of the statistics, the schedule and the page. They start no server."""
 
-import io
 import json
 import random
-import runpy
-import subprocess
-import sys
 import tempfile
 import time
 import unittest
-from contextlib import redirect_stderr
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
 from . import chart, page
-from .aliases import ALIASES, translate
 from .comparison import Schedule, create_parser, plan
 from .estimates import estimate, number, ratios
 from .features import FEATURES as FEATURE_ROWS
@@ -24,36 +18,6 @@ from .peers import PEERS
 from .processes import BenchmarkError
 from .results import FEATURES, FLOTILLA, MARKS, Results
 from .workloads import COUNTS, SHARES, WORKLOADS
-
-
-class Aliases(unittest.TestCase):
-    benches = Path(__file__).parents[1]
-
-    def test_a_command_line_of_0_2_selects_existing_scenarios(self) -> None:
-        parser = runpy.run_path(str(self.benches / "speed"))["create_parser"]()
-        for line, scenarios in {
-            "archive --rounds 3 --seconds 15 --interval 5s --mib 64": "features remote restore",
-            "archive reads": "remote",
-            "load --overload 30": "produce-1 produce features overload catchup producers-1000 memory",
-            "queues urgent classes --backlog 1000 --records 1000": "urgent pulls",
-            "traces --untraced DIR --rounds 6 --ways 1": "features",
-            "transactions --commit-every 100ms --partitions 1,12 --kafka --no-flotilla": "features transactions",
-            "speed cpu": "cpu",
-        }.items():
-            program, *arguments = line.split()
-            with self.subTest(line), redirect_stderr(io.StringIO()):
-                self.assertEqual(parser.parse_args(translate(program, arguments)).scenarios, scenarios.split())
-
-    def test_each_alias_is_a_link(self) -> None:
-        self.assertEqual({path.name for path in self.benches.iterdir() if path.is_symlink()}, set(ALIASES))
-
-    def test_a_program_without_a_replacement_names_the_original(self) -> None:
-        for line in ("console --topics 10", "python --rounds 1", "queues urgent share"):
-            program, *arguments = line.split()
-            command = [sys.executable, "-B", str(self.benches / program), *arguments]
-            ended = subprocess.run(command, capture_output=True, text=True, check=False)
-            self.assertEqual(ended.returncode, 1, line)
-            self.assertRegex(ended.stderr, f"no scenario replaces benches/{program}.*git worktree add")
 
 
 class LibrariesSection(unittest.TestCase):
@@ -153,7 +117,7 @@ class Comparison(unittest.TestCase):
         self.assertGreater(min(deadlines), 30)
         self.assertAlmostEqual(max(deadlines), 3300, delta=1)
 
-    def test_the_names_of_the_last_release_still_work(self) -> None:
+    def test_servers_and_workloads_can_be_selected(self) -> None:
         parser = create_parser()
-        given = parser.parse_args(["--servers", "flotilla,rabbit", "--works", "a12,h50", "--rounds", "3", "--repeats", "0"])
+        given = parser.parse_args(["--servers", "flotilla,rabbit", "--works", "produce,queue", "--rounds", "3"])
         self.assertEqual((plan(parser, given), given.slices), ([("rabbit", "produce"), ("rabbit", "queue")], 3))
