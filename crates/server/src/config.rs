@@ -278,9 +278,6 @@ pub struct Peer {
     /// Maximum bytes queued for one peer, per lane. Senders block when the queue is full.
     #[setting(default = "32MiB")]
     pub queue_bytes: ByteSize,
-    /// Approximate maximum size of a packet of frames. Larger packets would delay other traffic on the same connection.
-    #[setting(default = "1MiB", advanced)]
-    pub packet_bytes: ByteSize,
     /// Timeout for connecting and for the handshake.
     #[setting(default = "2s", advanced)]
     #[serde(with = "flotilla_types::duration")]

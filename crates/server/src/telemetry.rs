@@ -5,7 +5,6 @@ mod escaping;
 pub mod export;
 mod json;
 pub mod log;
-mod moved_targets;
 mod rate_limit;
 mod text;
 pub mod traces;

@@ -280,7 +280,6 @@ impl Config {
             ("limits.request_bytes", limits.request_bytes, 32 << 20, 8 << 30),
             ("limits.kafka_buffer_bytes", limits.kafka_buffer_bytes, 32 << 20, 4 << 30),
             ("limits.web_buffer_bytes", limits.web_buffer_bytes, 64 << 20, 2 << 30),
-            ("peer.packet_bytes", peer.packet_bytes, 64 << 10, 16 << 20),
             ("peer.queue_bytes", peer.queue_bytes, batch, 1 << 30),
         ];
         for (key, value, least, most) in sizes {

@@ -37,6 +37,22 @@ pub enum LoadError {
 const ERROR_MAX_BYTES: usize = 1_500;
 const PREFIX: &str = "FLOTILLA_";
 
+/// The settings of the previous release that no longer exist. Its packaged file sets all of them.
+const REMOVED: [&str; 13] = [
+    "peer.packet_bytes",
+    "store.apply_wait_max",
+    "store.background_jobs",
+    "store.blob_gc_percent",
+    "raft.call_timeout_ms",
+    "raft.snapshot_timeout_ms",
+    "broker.overloaded_retry",
+    "broker.produce_timeout_max",
+    "broker.check_inline_bytes",
+    "broker.pool_queue",
+    "broker.reconcile_interval",
+    "broker.groups.forwards_held_max",
+    "broker.queues.table_bytes",
+];
 /// Settings whose values are read in letters of any case.
 const WORDS: [&str; 8] = [
     "archive.credentials",
@@ -275,6 +291,11 @@ fn unknown(given: &Given, defaults: &Table) -> String {
     let shown = crate::telemetry::escape(key, 100);
     if at(defaults, key).is_some() {
         return format!("{place}: {shown} is a table, not a setting: write [{shown}] above its settings");
+    }
+    if REMOVED.contains(&key.as_str()) {
+        return format!(
+            "{place}: {shown} is no longer a setting; delete the line (the changelog's upgrade steps have a command)"
+        );
     }
     if key.starts_with("kafka.listener") {
         let known = [&LISTENER_WORDS[..], &LISTENER_PATHS[..]].concat().join(", ");

@@ -237,6 +237,7 @@ fn errors_name_the_line_the_value_and_what_to_do() {
         ("Node_ID = 5", ":1: Node_ID is not a setting; did you mean node_id?"),
         ("connections = 5", ":1: connections is not a setting; did you mean limits.connections?"),
         ("colour = 5", ":1: colour is not a setting"),
+        ("[broker]\npool_queue = 1024", ":2: broker.pool_queue is no longer a setting; delete the line"),
         ("[tls]\ncafile = \"a\"", ":2: tls.cafile is not a setting; tls has ca, certificate, key, require"),
         ("[TLS]\nca = \"a\"", ":1: TLS is not a setting; did you mean tls?"),
         ("limits = 5", ":1: limits is a table, not a setting: write [limits] above its settings"),

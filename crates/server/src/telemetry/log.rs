@@ -2,7 +2,6 @@
 //! how much is said can be changed while the process runs.
 
 use super::json::JsonLines;
-use super::moved_targets;
 use super::rate_limit::RateLimited;
 use super::text::TextFields;
 use crate::config::{Log, LogFormat};
@@ -45,7 +44,7 @@ pub fn filter(level: &str) -> Result<EnvFilter, String> {
         ));
     }
     EnvFilter::builder()
-        .parse(moved_targets::expand(&words).join(",") + &of_library(&words))
+        .parse(words.join(",") + &of_library(&words))
         .map_err(|error| format!("a level, or per-target levels such as info,flotilla_raft=debug ({error})"))
 }
 
@@ -201,31 +200,6 @@ mod tests {
             let lines: Vec<&str> = text.lines().collect();
             assert_eq!(lines.len(), 2, "{text}");
             assert!(lines[0].contains("between") && lines[1].contains("still"), "{text}");
-        }
-    }
-
-    #[test]
-    fn a_filter_selects_a_module_by_its_previous_path() {
-        for (filter, expected) in [
-            ("flotilla_broker::admin=debug", "topics nodes schemas"),
-            ("flotilla_broker::admin::schemas::register=debug", "schemas"),
-            ("flotilla_broker::admin::nodes=off,flotilla_broker::admin=debug", "topics schemas"),
-            ("flotilla_broker=debug,flotilla_broker::admin=off", "copies passes chunks"),
-            ("flotilla_broker::moves", "copies"),
-            ("flotilla_broker::seal=debug", "passes"),
-            ("flotilla_broker::chunks=debug,flotilla_broker::compaction::chunks=off", ""),
-            ("flotilla_broker::membership=debug", "nodes copies"),
-        ] {
-            let text = said_at(filter, LogFormat::Text, |_| {
-                tracing::debug!(target: "flotilla_broker::admin", "topics");
-                tracing::debug!(target: "flotilla_broker::membership::nodes", "nodes");
-                tracing::debug!(target: "flotilla_broker::schemas::register", "schemas");
-                tracing::debug!(target: "flotilla_broker::membership::mover::copies", "copies");
-                tracing::debug!(target: "flotilla_broker::compaction::report", "passes");
-                tracing::debug!(target: "flotilla_broker::compaction::chunks::worker", "chunks");
-            });
-            let logged: Vec<&str> = text.lines().filter_map(|line| Some(line.split_once(": ")?.1)).collect();
-            assert_eq!(logged.join(" "), expected, "{filter}");
         }
     }
 
