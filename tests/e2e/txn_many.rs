@@ -1,13 +1,13 @@
 //! Ten thousand open transactions on one coordinator of three nodes: what they take of a node's memory, and how soon
 //! another node knows them all when the coordinator's is killed. Figures are printed, the bounds are wide.
 
-use flotilla_client::types::{BatchHeader, ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 use flotilla_proto::v1::{self, TopicConfig};
 use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::history::machine_time;
 use flotilla_tests::strikes;
 use flotilla_tests::wire::{Wire, batch_with, request};
+use flotilla_types::{BatchHeader, ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 use futures::StreamExt;
 use prost::Message;
 use std::time::Duration;

@@ -16,7 +16,13 @@ def upgrade_steps(changelog: str, release: str) -> list[Step]:
         raise Unreadable(f"the changelog has no section for {release}")
     sections = re.findall(r"(?ms)^#+ Upgrade steps\n(.*?)(?=^#+ |\Z)", re.sub(r"(?s)```.*?```", "", newer))
     items = [item for section in sections for item in re.split(r"(?m)^- ", section)[1:]]
-    return [re.findall(r"`([^`]+)`", " ".join(item.split())) for item in items]
+    return [[name for span in re.findall(r"`([^`]+)`", " ".join(item.split())) for name in expand(span)] for item in items]
+
+
+def expand(span: str) -> list[str]:
+    """Reads `a::{B, C}` as `a::B` and `a::C`."""
+    group = re.fullmatch(r"([\w:]+::)\{(.*)\}", span)
+    return [group[1] + name for name in group[2].split(", ")] if group else [span]
 
 
 def names_of(entry: Entry, surface: Surface, owners: set[str]) -> list[str]:

@@ -69,6 +69,10 @@ class Breaks(unittest.TestCase):
         self.assertEqual(breaks.upgrade_steps(released, "2.0.0"), [])
         self.assertRaises(Unreadable, breaks.upgrade_steps, CHANGELOG, "0.9.0")
 
+    def test_a_group_names_each_of_its_items(self) -> None:
+        changelog = CHANGELOG.replace("`--flag`", "`a::b::{C,\n  d}`")
+        self.assertEqual(breaks.upgrade_steps(changelog, "1.0.0")[1], ["a::b::C", "a::b::d"])
+
     def test_one_step_must_name_a_member_and_its_owner(self) -> None:
         problem = f"`{DROPPED}` is gone; no upgrade step names `a::B` and `dropped`"
         for steps, is_accepted in [

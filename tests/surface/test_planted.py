@@ -73,7 +73,7 @@ BREAKING = {
 HARMLESS = [
     Change(RECORDS, r"message Header \{", r"\g<0> string planted = 99;"),
     Change(QUEUE_SETTINGS, r"pub struct SettingInfo \{", r"\g<0> pub planted: bool,"),
-    Change(QUEUE_SETTINGS, r"3, Canary, .*", '\\g<0>\n/// Planted.\n99, Planted, planted: bool, V0_3, "true", "";'),
+    Change(QUEUE_SETTINGS, r"3, Canary, .*", '\\g<0>\n/// Planted.\n99, Planted, planted: bool, V0_5, "true", "";'),
     Change("crates/types/src/topic.rs", r"(?s)\$generate! \{(.*?)retention (\{.*?\n {12}\})", r"\g<0> planted \2"),
     Change("crates/client/src/queue/admin/jobs.rs", r"\nstates! \{", "\\g<0>\n/// Planted.\nPlanted,"),
     Change("crates/types/src/time.rs", r"pub trait Clock.*\{", r"\g<0> fn planted(&self) {}"),

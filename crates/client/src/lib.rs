@@ -80,6 +80,7 @@ mod throttle;
 mod token;
 pub mod traces;
 pub mod transactions;
+pub mod types;
 
 pub use addresses::ADDRESS_WARNINGS;
 pub use admin::{Admin, NewTopic, PartitionFilter, TopicUpdate};
@@ -100,4 +101,3 @@ pub use traces::Traces;
 pub use transactions::{TransactionError, TransactionOptions, TransactionalProducer};
 
 pub use flotilla_filter::{Error as FilterError, Filter, ROUTING_KEY};
-pub use flotilla_types as types;

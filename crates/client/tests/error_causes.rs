@@ -1,9 +1,9 @@
 //! One cause has one reason, whichever call encounters it, and retention does not strand a consumer.
 
 use crate::mock::{Fault, Mock, Partition, TOPIC};
-use flotilla_client::types::{Failure, Offset, PartitionId, Reason, limits};
 use flotilla_client::{Client, ConsumerOptions, Options, OutOfRange, Position, ProducerOptions, Record};
 use flotilla_testkit::until;
+use flotilla_types::{Failure, Offset, PartitionId, Reason, limits};
 use std::time::Duration;
 
 const P0: PartitionId = PartitionId(0);

@@ -4,10 +4,10 @@
 use crate::mock::groups::GroupFault;
 use crate::mock::{Mock, PROGRESS, TOPIC};
 use flotilla_client::groups::{CommitOffset, Event, GroupConsumer, State};
-use flotilla_client::types::time::SystemClock;
 use flotilla_client::types::{Clock, Monotonic, Offset, PartitionId, Reason, TimestampMs};
 use flotilla_client::{Class, Client, GroupOptions, Options, ProducerOptions, Record};
 use flotilla_types::Failure;
+use flotilla_types::time::SystemClock;
 use futures::StreamExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

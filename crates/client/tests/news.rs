@@ -93,7 +93,7 @@ async fn a_node_that_hangs_keeps_no_news_from_producers_and_readers() {
         let leader = round as usize % NODES;
         mock.lead(0, Some(leader));
         // Which node is followed is left to chance.
-        let random = Arc::new(flotilla_client::types::random::Seeded::new(round));
+        let random = Arc::new(flotilla_types::random::Seeded::new(round));
         let client =
             Client::connect(mock.endpoints(), Options { random, ..Options::default() }).await.unwrap();
         let producer =

@@ -5,10 +5,10 @@ use crate::mock::groups::GroupFault;
 use crate::mock::{Fault, Mock, PROGRESS, TOPIC};
 use flotilla_client::groups::{GroupBuilder, OffsetReset};
 use flotilla_client::transactions::{ProcessError, Processor, Step, Transaction, TransactionOptions};
-use flotilla_client::types::random::Seeded;
 use flotilla_client::types::{Failure, PartitionId, Random, Reason};
 use flotilla_client::{Client, ConsumedRecord, Options, ProducerOptions, Record};
 use flotilla_testkit::eventually;
+use flotilla_types::random::Seeded;
 use std::time::{Duration, Instant};
 
 const OUT: PartitionId = PartitionId(2);

@@ -1,11 +1,11 @@
 //! What a producer promises, against nodes that fail by script: order, no repeats, honest ends.
 
 use crate::mock::{Fault, Mock, PROGRESS, TOPIC};
-use flotilla_client::types::random::Seeded;
 use flotilla_client::types::{Failure, Offset, PartitionId, Random, Reason};
 use flotilla_client::{
     Class, Client, ConsumerOptions, Delivered, Error, Options, Position, Producer, ProducerOptions, Record,
 };
+use flotilla_types::random::Seeded;
 use std::collections::HashMap;
 use std::time::Duration;
 

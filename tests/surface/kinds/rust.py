@@ -21,7 +21,7 @@ def extract(root: Path, surface: Surface) -> None:
         paths[item].append(path)
     implemented = implementations(workspace, set(paths))
     for item, names in paths.items():
-        kind, facts = item.node.type.split("_")[0], [*declared(item), *implemented[item]]
+        kind, facts = "mod" if item.inner else item.node.type.split("_")[0], [*declared(item), *implemented[item]]
         for index, path in enumerate(sorted(names, key=lambda path: (path.count("::"), path))):
             surface.add(path, kind)
             # Members are recorded under the shortest path only.
