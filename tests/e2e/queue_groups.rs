@@ -88,11 +88,6 @@ async fn every_group_command_and_call_handles_a_queue_group() {
     flotilla(&cluster, "topic create t", "").succeeded();
     flotilla(&cluster, "queue create t -g g", "").succeeded();
     flotilla(&cluster, "produce t", "a\nb\nc\n").succeeded();
-    until("the feature level", async || {
-        let ended = flotilla(&cluster, "group update g --resume", "");
-        if ended.code == Some(0) { Ok(()) } else { Err(ended.errors) }
-    })
-    .await;
 
     let mut wire = Wire::to(&cluster.nodes[0].client());
     for (call, command, expected) in TABLE {

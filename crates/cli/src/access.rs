@@ -25,8 +25,6 @@ pub enum Command {
     #[command(after_help = GRANT_EXAMPLES)]
     Grant(NewAcl),
     /// Deny a principal operations on a resource, regardless of the ACLs that allow them
-    ///
-    /// Requires feature level 16.
     #[command(after_help = DENY_EXAMPLES)]
     Deny(NewAcl),
     /// Revoke a principal's operations on a resource
@@ -70,15 +68,10 @@ pub enum Command {
     },
     /// List the ACLs that differ from their meaning in Kafka
     Review {
-        /// List only the ACLs that lose a permission in an upgrade. There are none since version 0.4
-        #[arg(long)]
-        upgrade: bool,
         #[command(flatten)]
         output: OutputArgument,
     },
     /// Add all ACLs of a file in one commit, or none
-    ///
-    /// Requires feature level 16.
     Import {
         /// Output of `flotilla access list -o json`, or '-' for stdin
         file: String,
@@ -104,7 +97,7 @@ pub struct NewAcl {
     /// Resource: cluster, topic:NAME, group:NAME, subject:NAME or transactional_id:NAME. A trailing '*' matches a prefix
     #[arg(value_parser = resource)]
     resource: ResourcePattern,
-    /// Remove the other operations of this ACL in the same commit. Requires feature level 16
+    /// Remove the other operations of this ACL in the same commit
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -178,9 +171,9 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let effect = if deny { Effect::Deny } else { Effect::Allow };
             revoke(session, Acl { principal, resource, effect, operations }, options).await
         }
-        Command::Review { upgrade, output } => {
+        Command::Review { output } => {
             let printer = output.printer(&FINDING)?;
-            printer.list(findings(session, upgrade).await?)
+            printer.list(findings(session).await?)
         }
         Command::Import { file, remove, options } => {
             let printer = options.output.printer(&RULE)?;
@@ -275,16 +268,9 @@ async fn revoke(session: &Session, acl: Acl, options: ChangeArgs) -> Result<(), 
     printer.effects(&changed.effects)
 }
 
-async fn findings(session: &Session, only_losses: bool) -> Result<Vec<Value>, Failed> {
+async fn findings(session: &Session) -> Result<Vec<Value>, Failed> {
     let list = session.client().await?.admin().acls(None).await?;
-    if !list.is_exact {
-        let failed = Failed::Conflict("the node is too old to list ACLs as they are stored".to_owned());
-        return Err(
-            failed.hinted("hold the feature level, upgrade the nodes, and run this command again".to_owned())
-        );
-    }
-    let compared = list.acls.iter().filter(|_| !only_losses);
-    let differences = compared.filter_map(|acl| Some((acl, review::difference_from_kafka(acl)?)));
+    let differences = list.acls.iter().filter_map(|acl| Some((acl, review::difference_from_kafka(acl)?)));
     let rows = differences.map(|(acl, finding)| {
         json!({"acl": acl.to_string(), "problem": finding.problem, "remedy": finding.remedy})
     });

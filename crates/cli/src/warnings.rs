@@ -83,24 +83,11 @@ pub(crate) async fn of_queue_group(admin: &Admin, group: &str) {
     .await;
 }
 
-/// Prints a node's warnings. Returns false if the node is too old to derive them.
-fn print_from_node(result: flotilla_client::Result<Vec<String>>) -> flotilla_client::Result<bool> {
-    match result {
-        Err(error) if error.reason() == Some(Reason::UnsupportedVersion) => Ok(false),
-        result => result.map(warn_all).map(|()| true),
-    }
-}
-
 /// Before records are produced with a delivery time or an expiry time. `delay` is the value of `--deliver-after`.
 pub(crate) async fn of_record_times(admin: &Admin, topic: &str, delay: Option<Duration>) {
     let delay = delay.unwrap_or_default();
     briefly("a queue group that applies delivery and expiry times", async {
-        if print_from_node(admin.record_time_warnings(topic, delay).await)? {
-            return Ok(());
-        }
-        if !admin.queue_groups().await?.iter().any(|group| group.topics.iter().any(|name| name == topic)) {
-            warn(&text::without_queue_group(topic));
-        }
+        warn_all(admin.record_time_warnings(topic, delay).await?);
         Ok(())
     })
     .await;

@@ -17,8 +17,8 @@ const SETTING: &str = "advertise.client or initial_nodes.client";
 pub(crate) struct Addresses {
     seeds: Vec<String>,
     advertised: Mutex<BTreeMap<NodeId, String>>,
-    /// The node of the last successful handshake at each address. Older nodes do not report their id.
-    reached: Mutex<HashMap<String, Option<NodeId>>>,
+    /// The node of the last successful handshake at each address.
+    reached: Mutex<HashMap<String, NodeId>>,
 }
 
 impl Addresses {
@@ -34,7 +34,7 @@ impl Addresses {
         self.advertised.lock().clone_from(nodes);
     }
 
-    pub(crate) fn set_reached(&self, address: &str, node: Option<NodeId>) {
+    pub(crate) fn set_reached(&self, address: &str, node: NodeId) {
         self.reached.lock().insert(address.to_owned(), node);
     }
 
@@ -49,7 +49,7 @@ impl Addresses {
     /// Whether the node that advertises `address` has responded, but only at another address.
     pub(crate) fn responds_elsewhere(&self, address: &str) -> bool {
         let nodes = self.advertisers(address);
-        !self.was_reached(address) && self.reached.lock().values().flatten().any(|node| nodes.contains(node))
+        !self.was_reached(address) && self.reached.lock().values().any(|node| nodes.contains(node))
     }
 
     /// Adds the origin of `address` to the error of a failed connection.
@@ -79,7 +79,7 @@ impl Addresses {
         let problem = match self.advertisers(address).as_slice() {
             [] => return None,
             [node] => {
-                let other = self.reached.lock().get(address).copied()?.filter(|other| other != node)?;
+                let other = self.reached.lock().get(address).copied().filter(|other| other != node)?;
                 format!("node {node} advertises {address}, but that address reaches node {other}")
             }
             [first, second, ..] => format!("nodes {first} and {second} both advertise {address}"),

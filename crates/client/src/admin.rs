@@ -205,7 +205,8 @@ fn trim_errors(response: v1::TrimTopicResponse, may_be_applied: bool) -> Vec<(Pa
 /// Fails if the result of a dry run shows that an older node has ignored a setting.
 fn check_known(sent: &TopicSettings, validated: &TopicDescription) -> Result<()> {
     for (setting, value) in sent.entries() {
-        let is_set = setting.level > FeatureLevel::BASE && value.is_some_and(|value| setting.accepts(value));
+        let is_set =
+            setting.level > FeatureLevel::OLDEST && value.is_some_and(|value| setting.accepts(value));
         if is_set && value != setting.default && validated.settings.get(setting).is_none() {
             let message =
                 format!("{} requires feature level {}; upgrade all nodes", setting.path, setting.level);
@@ -271,7 +272,7 @@ impl Admin {
         validate_only: bool,
     ) -> Result<TopicDescription> {
         let settings = merge(&new.config, settings);
-        if required_level(&settings.entries()) > FeatureLevel::BASE {
+        if required_level(&settings.entries()) > FeatureLevel::OLDEST {
             check_known(&settings, &self.send_create(new, &settings, true).await?)?;
         }
         self.send_create(new, &settings, validate_only).await.inspect(log_warnings)
@@ -317,7 +318,7 @@ impl Admin {
         let topic = update.to_wire(topic, &settings);
         // An older node rejects the path of an unknown setting, but accepts `config`.
         if update.mask.iter().any(|path| path == "config")
-            && required_level(&settings.entries()) > FeatureLevel::BASE
+            && required_level(&settings.entries()) > FeatureLevel::OLDEST
         {
             check_known(&settings, &self.send_update(topic.clone(), update.mask.clone(), true).await?)?;
         }

@@ -77,7 +77,7 @@ impl Client {
 
     /// Like [`Client::connect`], but uses only the given endpoints. Their nodes forward records to and from the partition
     /// leaders, so one address is enough behind a forwarded port or a load balancer. This costs a hop, and one batch per
-    /// partition is stored at a time. Fails with `UNSUPPORTED_VERSION` if the node does not support it.
+    /// partition is stored at a time.
     pub async fn connect_with_forwarding<E: Into<String>>(
         endpoints: impl IntoIterator<Item = E>,
         options: Options,

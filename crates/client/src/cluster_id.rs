@@ -8,8 +8,8 @@ use crate::error::{Error, Result, http_status};
 use crate::token::AuthorizedChannel;
 use flotilla_proto::cluster_id::{HEADER, QUERY, mismatch};
 use flotilla_proto::convert::errors::to_wire;
+use flotilla_proto::v1;
 use flotilla_proto::v1::cluster_client::ClusterClient;
-use flotilla_proto::{forwarding, v1};
 use flotilla_tls::probe::{self, Server};
 use flotilla_types::endpoint::NODE_HEADER;
 use flotilla_types::{NodeId, Reason};
@@ -40,35 +40,29 @@ impl ClusterPin {
         Err(Error::from_wire(to_wire(&mismatch(endpoint, expected, found))))
     }
 
-    /// Checks the cluster of a new connection, and returns a channel whose calls carry the id, and the node if it is known.
+    /// Checks the cluster of a new connection, and returns a channel whose calls carry the id, and the node.
     pub(crate) async fn handshake(
         &self,
         endpoint: &str,
         channel: AuthorizedChannel,
-    ) -> Result<(AuthorizedChannel, Option<NodeId>)> {
+    ) -> Result<(AuthorizedChannel, NodeId)> {
         let query = channel.clone().for_cluster(HeaderValue::from_static(QUERY));
         let mut client = ClusterClient::new(query).max_decoding_message_size(DECODE_MAX_BYTES);
-        let (found, node, can_forward) = match client.get_metadata(v1::GetMetadataRequest::default()).await {
-            // Older nodes ignore the header.
-            Ok(metadata) => (metadata.into_inner().cluster_id, None, false),
-            Err(status) => {
-                let header = |name: &str| status.metadata().get(name).and_then(|value| value.to_str().ok());
-                let id = header(HEADER).ok_or_else(|| handshake_error(endpoint, &status))?;
-                let node = header(NODE_HEADER).and_then(|node| node.parse().ok()).map(NodeId);
-                (id.to_owned(), node, header(forwarding::HEADER).is_some())
-            }
-        };
-        let header = HeaderValue::from_str(&found).ok().filter(|id| !id.is_empty());
-        let header = header.ok_or_else(|| unavailable(endpoint, "the node has no cluster id yet"))?;
-        self.check(endpoint, &found)?;
-        if channel.forwarding && !can_forward {
-            // Retriable, because the next connection through a load balancer may reach a node that is upgraded.
+        let unsupported = || {
             let message = format!(
-                "the node at {endpoint} does not forward requests: upgrade it, or connect without forwarding"
+                "the node at {endpoint} does not identify itself: upgrade it, or let the proxy pass gRPC metadata"
             );
-            return Err(Error::retriable(Reason::UnsupportedVersion, message));
-        }
-        Ok((channel.for_cluster(header), node))
+            Error::retriable(Reason::UnsupportedVersion, message)
+        };
+        let refusal = client.get_metadata(v1::GetMetadataRequest::default()).await.err();
+        let status = refusal.ok_or_else(unsupported)?;
+        let header = |name: &str| status.metadata().get(name).and_then(|value| value.to_str().ok());
+        let found = header(HEADER).ok_or_else(|| handshake_error(endpoint, &status))?;
+        let node = header(NODE_HEADER).and_then(|node| node.parse().ok()).ok_or_else(unsupported)?;
+        let id = HeaderValue::from_str(found).ok().filter(|id| !id.is_empty());
+        let id = id.ok_or_else(|| unavailable(endpoint, "the node has no cluster id yet"))?;
+        self.check(endpoint, found)?;
+        Ok((channel.for_cluster(id), NodeId(node)))
     }
 }
 

@@ -49,7 +49,7 @@ pub enum Position {
 }
 
 /// Reports that a forced recovery lost records that the consumer had fetched, and that the consumer has moved
-/// back. Below feature level 17, new records reuse those offsets. See [`Consumer::take_truncations`].
+/// back. See [`Consumer::take_truncations`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Truncation {

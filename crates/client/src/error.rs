@@ -154,14 +154,6 @@ impl Error {
         self.trace
     }
 
-    /// An older node has ignored a field of a request.
-    pub(crate) fn unsupported(feature: &str) -> Self {
-        Self::fatal(
-            Reason::UnsupportedVersion,
-            format!("the node does not support {feature}; upgrade the cluster"),
-        )
-    }
-
     /// Whether the node has no such gRPC method. A node that knows the method adds metadata to this reason.
     pub(crate) fn is_unknown_call(&self) -> bool {
         self.reason() == Some(Reason::UnsupportedVersion) && self.remote.metadata.is_empty()

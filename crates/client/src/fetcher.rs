@@ -169,10 +169,9 @@ impl Answered {
     }
 }
 
-/// The epoch to send with the response's next offset. Older nodes report only the epochs of batches.
+/// The epoch to send with the response's next offset.
 fn response_epoch(fetched: &v1::FetchedPartition) -> Option<Term> {
-    let epoch = fetched.leader_epoch.or_else(|| fetched.batches.last().map(|batch| batch.leader_epoch))?;
-    u64::try_from(epoch).ok().map(Term)
+    u64::try_from(fetched.leader_epoch?).ok().map(Term)
 }
 
 #[derive(Debug)]

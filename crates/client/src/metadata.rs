@@ -35,8 +35,6 @@ use tokio::sync::{Notify, watch};
 
 /// Metadata is refreshed on request at most this often.
 const REFRESH_EVERY: Duration = Duration::from_millis(50);
-/// How often `GetMetadata` is asked where a node has no `WatchMetadata`.
-const POLL_EVERY: Duration = Duration::from_secs(1);
 /// Longest time of a metadata request.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often the cluster is asked whether a leader that does not answer still leads.
@@ -436,7 +434,6 @@ impl Metadata {
         let watch = tokio::time::timeout(ASK_TIMEOUT, cluster.watch_metadata(selection.to_request()));
         let mut watch = match watch.await.map_err(|_| self.pool.timed_out(endpoint, ASK_TIMEOUT))? {
             Ok(watch) => watch.into_inner(),
-            Err(status) if status.code() == tonic::Code::Unimplemented => return self.poll(endpoint).await,
             Err(status) => {
                 self.pool.discard(endpoint, lane, &connection).await;
                 return Err(Error::from_status(&status));
@@ -477,14 +474,6 @@ impl Metadata {
                     return if first { Err(Error::from_status(&status)) } else { Ok(WatchEnd::Broken) };
                 }
             }
-        }
-    }
-
-    async fn poll(&self, endpoint: &str) -> Result<WatchEnd> {
-        loop {
-            let selection = self.selection.borrow().clone();
-            self.merge(self.ask_in_time(endpoint.to_owned(), &selection).await?, &selection, true);
-            tokio::time::sleep(POLL_EVERY).await;
         }
     }
 }

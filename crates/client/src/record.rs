@@ -401,11 +401,8 @@ impl Encodable {
         self.content_bytes
     }
 
-    /// Omits the trace header if it would push the record over the topic's `limit`, or over the limit that applies
-    /// to all topics below feature level 15.
+    /// Omits the trace header if it would push the record over the topic's `limit`.
     pub(crate) fn keep_within(&mut self, limit: usize) {
-        let limit =
-            if self.content_bytes > limits::RECORD_MAX_BYTES { limit } else { limits::RECORD_MAX_BYTES };
         if self.content_bytes + self.room > limit {
             self.room = 0;
         }
@@ -533,14 +530,14 @@ mod tests {
     #[test]
     fn a_trace_header_does_not_push_a_record_over_the_limit() {
         let (usual, large) = (limits::RECORD_MAX_BYTES, 2 * limits::RECORD_MAX_BYTES);
-        for (bytes, expected) in [
-            (usual - TRACEPARENT_BYTES, true),
-            (usual, false),
-            (large - TRACEPARENT_BYTES, true),
-            (large, false),
+        for (bytes, limit, expected) in [
+            (usual - TRACEPARENT_BYTES, usual, true),
+            (usual, usual, false),
+            (large - TRACEPARENT_BYTES, large, true),
+            (large, large, false),
         ] {
             let mut record = Encodable::new(Record::new(vec![0u8; bytes]), 0, true).unwrap();
-            record.keep_within(large);
+            record.keep_within(limit);
             assert_eq!(record.takes_header(), expected, "{bytes}");
         }
     }

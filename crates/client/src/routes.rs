@@ -139,7 +139,6 @@ impl Routes {
             }
         }
         let mut named = BTreeSet::new();
-        // Older nodes return all topics.
         for topic in news.topics.into_iter().filter(|topic| selection.contains(&topic.topic)) {
             let Ok(name) = TopicName::new(&topic.topic) else { continue };
             if topic.deleted {

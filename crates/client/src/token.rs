@@ -109,7 +109,7 @@ pub(crate) struct AuthorizedChannel {
     /// The cluster id that each call carries.
     cluster: Option<HeaderValue>,
     /// Whether each call asks the node to forward it.
-    pub(crate) forwarding: bool,
+    forwarding: bool,
 }
 
 impl AuthorizedChannel {

@@ -43,11 +43,6 @@ use flotilla_types::Monotonic;
 use flotilla_types::trace::{Begun, Event, SpanIds, SpanKind, Tracer, Value};
 use std::sync::Arc;
 
-/// The former name of [`SpanCounts`].
-#[cfg(feature = "otlp")]
-#[deprecated(note = "renamed to `SpanCounts`")]
-pub type Fate = SpanCounts;
-
 /// Events that one span has at most; of a batch that is refused for minutes the first ones say enough.
 const EVENTS_MAX: usize = 32;
 

@@ -4,7 +4,6 @@ use crate::mock::{Mock, PROGRESS, TOPIC};
 use flotilla_client::types::PartitionId;
 use flotilla_client::{Class, Client, ConsumerOptions, Options, Position, ProducerOptions, Record};
 use flotilla_testkit::eventually;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket};
@@ -84,7 +83,6 @@ async fn an_error_at_an_advertised_address_names_the_node_and_the_setting() {
     // Each case waits for several backoffs, so they run concurrently, each with its own cluster.
     let check = async |advertise: &dyn Fn(String, String) -> Vec<String>, expected: &str| {
         let mock = Mock::start(2, 1);
-        mock.cluster.reports_node_id.store(true, Ordering::Relaxed);
         let [first, second]: [String; 2] = mock.endpoints().try_into().unwrap();
         let advertised = advertise(first.clone(), second);
         mock.cluster.advertised.lock().clone_from(&advertised);

@@ -1,4 +1,4 @@
-//! A client stays with its first cluster. The mock ignores the cluster id in calls, as older nodes do.
+//! A client stays with its first cluster. The mock ignores the cluster id in calls, so only the handshake protects them.
 
 use crate::mock::{Mock, PROGRESS, TOPIC};
 use flotilla_client::types::PartitionId;

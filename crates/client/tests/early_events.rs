@@ -44,7 +44,6 @@ async fn an_event_before_the_subscription_is_not_missed() {
     }
 }
 
-/// The documented behavior of 0.2.0 and 0.3.0 for a consumer that is already in use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_is_created_after_the_first_poll_starts_at_the_next_event() {
     let mock = Mock::start(1, 1);

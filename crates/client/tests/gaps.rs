@@ -108,7 +108,7 @@ async fn a_read_of_compacted_records_reports_the_end_that_has_every_key() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gap_that_is_not_negotiated_fails_after_the_records_before_it() {
-    // A node that receives no `sparse` rejects the gap. One that predates the field can only have lost the records.
+    // A node that receives no `sparse` rejects the gap. A gap that it does not declare means that records were lost.
     for (declares_gaps, reason) in [(true, Reason::UnsupportedVersion), (false, Reason::CorruptBatch)] {
         let (mock, client) = start(&[0, 1, 2, 3, 8, 9, 10, 11]).await;
         mock.with_partition(0, |partition| {

@@ -5,6 +5,7 @@ use crate::mock::{Mock, PROGRESS, TOPIC};
 use flotilla_client::groups::{CommitOffset, GroupConsumer};
 use flotilla_client::types::{Offset, PartitionId, Reason};
 use flotilla_client::{Client, Options, Position, ProducerOptions, Record};
+use flotilla_proto::convert::log::filter_to_wire;
 use std::time::{Duration, Instant};
 
 const P0: PartitionId = PartitionId(0);
@@ -96,14 +97,13 @@ async fn what_was_handed_out_before_a_revocation_cannot_be_committed_after_it() 
     second.close().await.unwrap();
 }
 
-/// The mock ignores the filter in a heartbeat, as an older node does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_filter_is_ignored_fails_and_leaves_the_group() {
+async fn a_member_that_cannot_parse_the_filter_fails_and_leaves_the_group() {
     let mock = Mock::start(1, 1);
     let client = connect(&mock).await;
     fill(&mock, &client, 10).await;
-    let filter = r#"route("eu.#")"#.parse().unwrap();
-    let mut consumer = client.group("billing").topics([TOPIC]).filter(filter).start().unwrap();
+    mock.with_group(|g| g.filter = Some(filter_to_wire("future_function(key)")));
+    let mut consumer = client.group("billing").topics([TOPIC]).start().unwrap();
     let error = consumer.poll(PROGRESS).await.unwrap_err();
     assert_eq!(error.reason(), Some(Reason::UnsupportedVersion), "{error}");
     assert!(mock.cluster.group.lock().members.is_empty());

@@ -181,7 +181,7 @@ async fn a_worker_that_closes_gives_back_what_it_has_not_begun() {
     let mock = Mock::start(1, 3);
     let client = connect(&mock).await;
     fill(&mock, &client, 0..3).await;
-    let mut worker = client.queue("billing").topics([TOPIC]).start().unwrap();
+    let mut worker = client.queue("billing").topics([TOPIC]).concurrency(3).start().unwrap();
     let record = next(&mut worker).await;
     eventually("a record from each partition", || mock.with_queue(|q| q.entries.len()) == 3).await;
     let begun = record.offset;

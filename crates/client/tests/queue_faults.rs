@@ -244,13 +244,3 @@ async fn bad_records_do_not_stop_good_ones_and_the_pause_is_reported() {
         running.abort();
     }
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_canary_fails_at_a_node_that_ignores_the_flag() {
-    let mock = Mock::start(1, 1);
-    let client = connect(&mock).await;
-    fill(&mock, &client, 0..1).await;
-    let mut worker = client.queue("billing").topics([TOPIC]).canary(true).start().unwrap();
-    let error = worker.receive().await.unwrap_err();
-    assert!(error.message().contains("does not support canary workers"), "{error}");
-}

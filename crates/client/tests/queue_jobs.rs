@@ -1,9 +1,9 @@
-//! The calls for jobs and schedules follow pages, and detect what an older node ignores.
+//! The calls for jobs follow pages.
 
 use crate::mock::{Mock, TOPIC};
 use crate::queue::connect;
-use flotilla_client::queue::admin::{CancelTarget, Due, JobQuery, JobSelector, Recurrence, ScheduleSpec};
-use flotilla_client::types::{Offset, PartitionId, Reason};
+use flotilla_client::queue::admin::{Due, JobQuery, JobSelector};
+use flotilla_client::types::Reason;
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -39,27 +39,4 @@ async fn an_empty_selector_or_limit_does_not_list_all_jobs() {
         let error = admin.list_jobs("g", TOPIC, &query, limit).await.unwrap_err();
         assert_eq!(error.reason(), Some(Reason::InvalidArgument), "{query:?}");
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_older_node_ignores_is_an_error() {
-    let mock = Mock::start(1, 1);
-    let admin = connect(&mock).await.admin();
-    let [plain, mut expiring] =
-        ["plain", "expiring"].map(|name| ScheduleSpec::new(name, TOPIC, Recurrence::Every(HOUR)));
-    expiring.expire_after = Some(HOUR);
-    admin.create_schedule(&plain, false).await.unwrap();
-    let cancel = async |target: CancelTarget| admin.cancel_records("g", TOPIC, &target, false, |_| ()).await;
-    for error in [
-        admin.create_schedule(&expiring, false).await.unwrap_err(),
-        admin.create_schedule(&expiring, true).await.unwrap_err(),
-        admin.replace_schedule(&expiring, false).await.unwrap_err(),
-        admin.replace_schedule(&plain, false).await.unwrap_err(),
-        admin.get_job("g", TOPIC, PartitionId(0), Offset(0)).await.unwrap_err(),
-        cancel(CancelTarget::MessageId("a".to_owned())).await.unwrap_err(),
-    ] {
-        assert_eq!(error.reason(), Some(Reason::UnsupportedVersion), "{error}");
-    }
-    assert_eq!(mock.with_queue(|q| q.schedules.clone()), ["plain"]);
-    assert!(!cancel(CancelTarget::Key("a".into())).await.unwrap().covers_leased);
 }

@@ -57,14 +57,16 @@ pub(crate) async fn principal(admin: &Admin, name: &str) {
 
 async fn all_principals(admin: &Admin, names: BTreeSet<&str>) {
     briefly("a misspelled principal", async {
-        let (tokens, rules, quotas) =
-            tokio::try_join!(admin.tokens(None), admin.access_rules(None), admin.quotas())?;
+        let (tokens, rules, quotas, passwords) = tokio::try_join!(
+            admin.tokens(None),
+            admin.access_rules(None),
+            admin.quotas(),
+            admin.passwords(None)
+        )?;
         let others = rules.iter().map(|rule| rule.principal.as_str());
         let others: BTreeSet<&str> = others.chain(quotas.iter().map(|(name, _)| name.as_str())).collect();
         let others: Vec<&str> = others.into_iter().collect();
         let tokens: Vec<KnownToken> = tokens.iter().map(known).collect();
-        // Older nodes do not have this call.
-        let passwords = admin.passwords(None).await.unwrap_or_default();
         let users: Vec<&str> = passwords.iter().map(|password| password.principal.as_str()).collect();
         warn_all(
             names

@@ -8,11 +8,10 @@ use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::Admin;
 use flotilla_client::admin::{Cluster, ControllerRole, Node, NodeDescription, NodeState};
-use flotilla_types::Reason;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Without this limit, an older cluster with an offline node would delay the list by the whole call timeout.
+/// Without this limit, a node that does not respond could delay the list by the whole call timeout.
 const DETAILS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `flotilla cluster nodes`.
@@ -64,16 +63,14 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     })
 }
 
-/// `None` if the caller lacks the permission, the cluster is too old, or the request fails.
+/// `None` if the caller lacks the permission, or the request fails.
 async fn member_details(admin: &Admin, warns: bool) -> Option<Vec<NodeDescription>> {
     let problem = match tokio::time::timeout(DETAILS_TIMEOUT, admin.list_nodes()).await {
         Ok(Ok(mut nodes)) => {
             nodes.retain(|node| !matches!(node.state, NodeState::Removed | NodeState::Approved));
             return Some(nodes);
         }
-        Ok(Err(error)) if error.is_about_access() || error.reason() == Some(Reason::UnsupportedVersion) => {
-            return None;
-        }
+        Ok(Err(error)) if error.is_about_access() => return None,
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no response within {}s", DETAILS_TIMEOUT.as_secs()),
     };

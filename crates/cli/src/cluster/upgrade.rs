@@ -4,9 +4,8 @@ use crate::exit::Failed;
 use crate::output::{Column, Output, Printer, Shape};
 use crate::session::Session;
 use clap::{Args, Subcommand};
-use flotilla_client::Error;
 use flotilla_client::admin::Features;
-use flotilla_types::{NodeId, Reason};
+use flotilla_types::NodeId;
 use serde_json::json;
 
 /// `flotilla cluster upgrade`.
@@ -64,19 +63,7 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
             admin.finalize_upgrade(&without.into_iter().map(NodeId).collect::<Vec<_>>()).await
         }
     };
-    show(printer, &features.map_err(|error| with_hint(error, arguments.output))?)
-}
-
-fn with_hint(error: Error, output: Output) -> Failed {
-    let hint = match error.reason() {
-        // A hinted error has no reason and metadata in JSON.
-        _ if output.is_json() => return error.into(),
-        Some(Reason::UnsupportedVersion) if error.metadata().is_empty() => {
-            "all nodes run a build from before feature levels, so the cluster is at level 0; upgrade one node first"
-        }
-        _ => return error.into(),
-    };
-    Failed::from(error).hinted(hint.to_owned())
+    show(printer, &features?)
 }
 
 fn show(printer: Printer, features: &Features) -> Result<(), Failed> {

@@ -297,8 +297,7 @@ pub(crate) fn copy(
         partition: letter.partition,
         offset: letter.offset,
         leader_epoch: Term(0),
-        // Older nodes do not return the record's timestamp.
-        timestamp: record.timestamp.or(letter.dead_lettered).unwrap_or_default(),
+        timestamp: record.timestamp.unwrap_or_default(),
         key: record.key,
         value: record.value,
         headers: record.headers,

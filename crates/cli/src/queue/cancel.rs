@@ -8,7 +8,7 @@ use crate::session::Session;
 use crate::warnings::warn_all;
 use clap::Args;
 use flotilla_client::queue::admin::Cancelled;
-use flotilla_types::plural::{counted, counted_as};
+use flotilla_types::plural::counted_as;
 use serde_json::json;
 
 /// `flotilla queue cancel`.
@@ -33,12 +33,9 @@ pub(crate) const CANCELLED: Shape = Shape {
         Column::new("cancelled", "number of records cancelled, or that a dry run would cancel"),
         Column::new("leased", "number of records that a worker holds and may still acknowledge"),
         Column::new("pending_commit", "number of records that an open transaction may still acknowledge"),
-        Column::new("replayed", "number of replayed dead letters not cancelled; 0 from feature level 16"),
+        Column::new("replayed", "always 0, because replayed dead letters are cancelled like other records"),
         Column::new("archiving", "number of records not cancelled because they are becoming dead letters"),
-        Column::wide(
-            "covers_leased",
-            "whether leased and pending records are not delivered again; true from feature level 16",
-        ),
+        Column::wide("covers_leased", "always true: leased and pending records are not delivered again"),
     ],
 };
 
@@ -63,7 +60,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         "archiving": archiving,
         "covers_leased": total.covers_leased,
     }))?;
-    if cancelled + leased + pending_commit + replayed + archiving == 0 {
+    if cancelled + leased + pending_commit + archiving == 0 {
         return Err(no_match(&queue, "cancelled"));
     }
     warn_all(warnings(total, *dry_run));
@@ -72,21 +69,12 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
 
 fn warnings(total: Cancelled, dry_run: bool) -> Vec<String> {
     let running = total.leased + total.pending_commit;
-    let covered = if total.covers_leased { running } else { 0 };
-    let remaining = running - covered + total.replayed;
     let jobs = |count: u64| counted_as(count, "matching job is", "matching jobs are");
     let will = if dry_run { "would" } else { "will" };
     let all = [
         (
-            covered,
-            format!("{} running and may still finish, but {will} not be delivered again", jobs(covered)),
-        ),
-        (
-            remaining,
-            format!(
-                "{} cannot be cancelled now; repeat the command if a worker fails to process them",
-                counted(remaining, "matching record")
-            ),
+            running,
+            format!("{} running and may still finish, but {will} not be delivered again", jobs(running)),
         ),
         (total.archiving, format!("{} already being dead-lettered", jobs(total.archiving))),
     ];
@@ -101,12 +89,11 @@ mod tests {
     fn the_warning_states_whether_a_running_job_is_delivered_again() {
         let mut total = Cancelled::default();
         for (result, dry_run, expected) in [
-            ((1, 0, 0, true), false, "1 matching job is running and may still finish, but will not be"),
-            ((1, 1, 0, true), true, "2 matching jobs are running and may still finish, but would not be"),
-            ((1, 1, 0, false), false, "2 matching records cannot be cancelled now"),
-            ((0, 0, 1, true), false, "1 matching job is already being dead-lettered"),
+            ((1, 0, 0), false, "1 matching job is running and may still finish, but will not be"),
+            ((1, 1, 0), true, "2 matching jobs are running and may still finish, but would not be"),
+            ((0, 0, 1), false, "1 matching job is already being dead-lettered"),
         ] {
-            (total.leased, total.pending_commit, total.archiving, total.covers_leased) = result;
+            (total.leased, total.pending_commit, total.archiving) = result;
             let found = warnings(total, dry_run);
             assert!(matches!(&found[..], [only] if only.starts_with(expected)), "{found:?}");
         }

@@ -28,8 +28,6 @@ pub struct AccessRule {
 pub struct AclList {
     /// The ACLs, ordered by [`Acl::id`].
     pub acls: Vec<Acl>,
-    /// False if a node of version 0.2 responded, which lists every operation under a native name.
-    pub is_exact: bool,
 }
 
 impl AccessRule {
@@ -70,7 +68,7 @@ impl Admin {
     /// Revokes operations from a principal; `read` also revokes `kafka:read`. Returns the nodes that could not be
     /// notified. Those nodes apply the old ACL until they are reachable again.
     pub async fn revoke(&self, rule: &AccessRule) -> Result<Vec<NodeId>> {
-        let (acls, _) = self.acl_pages(Some(&rule.principal), true).await?;
+        let acls = self.acl_pages(Some(&rule.principal), true).await?;
         let revoked = to_wire(&rule.clone().into());
         let is_meant = |acl: &v1::Acl| {
             !acl.deny && acl.resource_type == revoked.resource_type && acl.resource == revoked.resource
@@ -87,8 +85,7 @@ impl Admin {
         Ok(nodes(&response.await?.unreached_node_ids))
     }
 
-    /// Applies all changes in one commit, or none. Returns the nodes that could not be notified. Deny ACLs, Kafka's
-    /// operations and more than one change require feature level 16.
+    /// Applies all changes in one commit, or none. Returns the nodes that could not be notified.
     pub async fn change_acls(&self, changes: &AclChanges) -> Result<Vec<NodeId>> {
         let request = changes_to_wire(changes);
         let response = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
@@ -100,13 +97,13 @@ impl Admin {
 
     /// Lists all ACLs, or those of one principal.
     pub async fn acls(&self, principal: Option<&str>) -> Result<AclList> {
-        let (acls, is_exact) = self.acl_pages(principal, true).await?;
-        Ok(AclList { acls: acls.iter().map(from_wire).collect::<Result<Vec<Acl>>>()?, is_exact })
+        let acls = self.acl_pages(principal, true).await?;
+        Ok(AclList { acls: acls.iter().map(from_wire).collect::<Result<Vec<Acl>>>()? })
     }
 
     /// Like [`Admin::acls`], but omits deny ACLs, and replaces Kafka's operations with the most similar native ones.
     pub async fn access_rules(&self, principal: Option<&str>) -> Result<Vec<AccessRule>> {
-        self.acl_pages(principal, false).await?.0.iter().map(AccessRule::from_wire).collect()
+        self.acl_pages(principal, false).await?.iter().map(AccessRule::from_wire).collect()
     }
 
     /// Returns the ACL that allows or denies the principal a permission.
@@ -155,9 +152,8 @@ impl Admin {
         response.await
     }
 
-    /// Also returns whether all pages are exact.
-    async fn acl_pages(&self, principal: Option<&str>, exact: bool) -> Result<(Vec<v1::Acl>, bool)> {
-        let (mut acls, mut page_token, mut is_exact) = (Vec::new(), String::new(), exact);
+    async fn acl_pages(&self, principal: Option<&str>, exact: bool) -> Result<Vec<v1::Acl>> {
+        let (mut acls, mut page_token) = (Vec::new(), String::new());
         loop {
             let request =
                 v1::ListAclsRequest { page_size: PAGE_SIZE, page_token, filter: filter(principal), exact };
@@ -167,10 +163,9 @@ impl Admin {
             });
             let page = response.await?;
             acls.extend(page.acls);
-            is_exact &= page.exact;
             page_token = page.next_page_token;
             if page_token.is_empty() {
-                return Ok((acls, is_exact));
+                return Ok(acls);
             }
         }
     }

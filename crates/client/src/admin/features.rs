@@ -30,8 +30,7 @@ pub struct Features {
 }
 
 impl Admin {
-    /// Returns the feature level. Fails with `UNSUPPORTED_VERSION` if all nodes run builds that predate
-    /// feature levels.
+    /// Returns the feature level.
     pub async fn features(&self) -> Result<Features> {
         let response = anywhere(&self.client, Repeat::Freely, |channel| async move {
             cluster(channel).get_features(v1::GetFeaturesRequest {}).await

@@ -30,7 +30,7 @@ impl Admin {
     }
 
     /// Like [`Admin::health`], without the checks of applications' groups, schedules and restored topics. Maintenance need
-    /// not wait for those. Nodes up to 0.3.0 return all checks.
+    /// not wait for those.
     pub async fn cluster_health(&self) -> Result<Health> {
         let call = |channel: TracedChannel| async move {
             cluster(channel).get_health(v1::GetHealthRequest {}).await

@@ -36,8 +36,8 @@ fn mechanism_to_wire(mechanism: Option<Mechanism>) -> i32 {
 }
 
 impl Admin {
-    /// Sets the password of a principal for one mechanism, or for both. From feature level 16, existing connections
-    /// stay open. Returns the nodes that could not be notified. Requires feature level 15.
+    /// Sets the password of a principal for one mechanism, or for both. Existing connections
+    /// stay open. Returns the nodes that could not be notified.
     pub async fn set_password(
         &self,
         principal: &str,

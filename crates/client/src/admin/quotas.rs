@@ -26,12 +26,8 @@ impl Admin {
         answer.await.map(drop)
     }
 
-    /// Replaces any quota, or removes it if it inherits all limits. Client ids and inherited limits require feature level 16.
+    /// Replaces any quota, or removes it if it inherits all limits.
     pub async fn set_quota_entry(&self, entity: &QuotaEntity, limits: QuotaLimits) -> Result<()> {
-        if let Some(quota) = limits.as_quota(entity) {
-            // Older nodes have only this call.
-            return self.set_quota(&entity.principal, quota).await;
-        }
         let entry = entry_to_wire(entity, limits);
         let response = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
             let request = v1::SetQuotaEntryRequest { entry: Some(entry.clone()) };

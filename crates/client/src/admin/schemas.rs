@@ -1,4 +1,4 @@
-//! The schema registry, which requires feature level 8. The library neither parses schemas nor encodes values.
+//! The schema registry. The library neither parses schemas nor encodes values.
 
 mod model;
 

@@ -25,7 +25,7 @@ pub struct TopicDescription {
     /// The offset after the last record that is only in the archive, for each partition that has such records.
     pub remote_ends: BTreeMap<PartitionId, Offset>,
     /// The warnings about a creation or an update, which are also logged, or about settings that the caller may not see.
-    /// `None` otherwise, and from older nodes.
+    /// `None` otherwise.
     pub warnings: Option<Vec<String>>,
 }
 

@@ -10,7 +10,7 @@ use flotilla_types::NodeId;
 use std::time::Duration;
 
 impl Admin {
-    /// Returns the warnings that a trim of `topic` would cause. An older node fails with `UNSUPPORTED_VERSION`.
+    /// Returns the warnings that a trim of `topic` would cause.
     pub async fn trim_warnings(&self, topic: &str) -> Result<Vec<String>> {
         check(
             &self.client,
@@ -20,7 +20,7 @@ impl Admin {
     }
 
     /// Returns the warnings about records with a delivery or expiry time, such as a retention that is shorter than
-    /// `delay`. Producers log them too. An older node fails with `UNSUPPORTED_VERSION`.
+    /// `delay`. Producers log them too.
     pub async fn record_time_warnings(&self, topic: &str, delay: Duration) -> Result<Vec<String>> {
         of_record_times(&self.client, topic, delay).await
     }
@@ -31,7 +31,7 @@ impl Admin {
             cluster(channel).get_health(v1::GetHealthRequest {}).await
         });
         let access = response.await?.checks.into_iter().find(|check| check.name == "access");
-        Ok(access.as_ref().map(anonymous_nodes).unwrap_or_default())
+        Ok(access.iter().flat_map(|check| &check.nodes).map(|id| NodeId(*id as u32)).collect())
     }
 }
 
@@ -53,33 +53,4 @@ async fn check(client: &Inner, request: v1::CheckTopicUsageRequest) -> Result<Ve
         async move { admin(channel).check_topic_usage(request).await }
     });
     Ok(response.await?.messages)
-}
-
-/// An older node names them only in the detail.
-fn anonymous_nodes(check: &v1::health::Check) -> Vec<NodeId> {
-    let legacy = check
-        .detail
-        .split("; ")
-        .find_map(|clause| clause.strip_prefix("nodes that accept anonymous clients: "));
-    match legacy.filter(|_| check.nodes.is_empty()) {
-        Some(list) => list.split(", ").filter_map(|id| id.parse().ok()).map(NodeId).collect(),
-        None => check.nodes.iter().map(|id| NodeId(*id as u32)).collect(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn anonymous_nodes_come_from_the_field_or_from_the_text_of_an_older_node() {
-        for (nodes, detail, expected) in [
-            (vec![2], "any wording", vec![2]),
-            (vec![], "TLS is off; nodes that accept anonymous clients: 1, 3", vec![1, 3]),
-            (vec![], "TLS is on", vec![]),
-        ] {
-            let check = v1::health::Check { nodes, detail: detail.to_owned(), ..Default::default() };
-            assert_eq!(anonymous_nodes(&check), expected.into_iter().map(NodeId).collect::<Vec<_>>());
-        }
-    }
 }

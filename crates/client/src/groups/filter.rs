@@ -21,17 +21,12 @@ impl GroupFilter {
 
     /// Adopts the filter of an assignment. After an error, the member must not consume.
     pub(crate) fn assign(&mut self, group: &str, wire: Option<&v1::Filter>) -> Result<()> {
-        let unsupported = |message: String| Error::fatal(Reason::UnsupportedVersion, message);
         let text = wire.map(|filter| filter.expression.as_str());
         if text != self.current.as_ref().map(Filter::as_str) {
-            if text.is_none() && !self.is_assigned {
-                return Err(unsupported(format!(
-                    "the cluster ignored the filter for group {group}; group filters require feature level 6, so \
-                     upgrade all nodes"
-                )));
-            }
             self.current = text.map(Filter::parse).transpose().map_err(|error| {
-                unsupported(format!("cannot apply the filter of group {group}: {error}; upgrade this client"))
+                let message =
+                    format!("cannot apply the filter of group {group}: {error}; upgrade this client");
+                Error::fatal(Reason::UnsupportedVersion, message)
             })?;
         }
         self.is_assigned = true;

@@ -21,14 +21,6 @@ struct Stream {
     is_dry: bool,
     /// When a check first found its credit without a response.
     silent_since: Option<Monotonic>,
-    /// Its leader is too old to report that it has no job, or to take credit back.
-    is_legacy: bool,
-}
-
-impl Stream {
-    fn is_counted(&self) -> bool {
-        !self.is_dry && !self.is_legacy
-    }
 }
 
 #[derive(Debug)]
@@ -122,7 +114,7 @@ impl Credit {
 
     /// Whether any credit counts that has had no response.
     pub(crate) fn is_awaiting(&self) -> bool {
-        self.streams.values().any(|stream| stream.credit > 0 && stream.is_counted())
+        self.streams.values().any(|stream| stream.credit > 0 && !stream.is_dry)
     }
 
     /// A partition's stream starts, without credit.
@@ -134,13 +126,9 @@ impl Credit {
         self.streams.remove(key);
     }
 
-    pub(crate) fn set_legacy(&mut self, key: &Key, is_legacy: bool) {
-        self.streams.entry(key.clone()).and_modify(|stream| stream.is_legacy = is_legacy);
-    }
-
-    /// Returns the number of records that the partition could still send.
-    pub(crate) fn withdraw(&mut self, key: &Key) -> usize {
-        self.streams.get_mut(key).map_or(0, |stream| std::mem::take(&mut stream.credit))
+    /// Takes back the credit of all partitions.
+    pub(crate) fn withdraw(&mut self) {
+        self.streams.values_mut().for_each(|stream| stream.credit = 0);
     }
 
     /// A partition has responded with this many records, which may be none.
@@ -158,14 +146,14 @@ impl Credit {
             return grants;
         }
         let share = free.div_ceil(self.streams.len());
-        let counted = self.streams.values().filter(|stream| stream.is_counted());
+        let counted = self.streams.values().filter(|stream| !stream.is_dry);
         let mut budget = free.saturating_sub(counted.map(|stream| stream.credit).sum());
         let is_short = |(_, stream): &(&Key, &Stream)| stream.credit * 2 <= share;
         let later = self.streams.range((self.last.as_ref().map_or(Unbounded, Excluded), Unbounded));
         let earlier = self.streams.iter().take_while(|(key, _)| Some(*key) <= self.last.as_ref());
         let mut last = None;
         for (key, stream) in later.chain(earlier).filter(is_short) {
-            if stream.is_counted() {
+            if !stream.is_dry {
                 if budget == 0 {
                     continue;
                 }
@@ -220,8 +208,8 @@ mod tests {
     }
 
     #[test]
-    fn empty_silent_and_old_leaders_keep_credit_without_holding_up_the_others() {
-        let mut one = open(1, 0, 4);
+    fn empty_and_silent_leaders_keep_credit_without_holding_up_the_others() {
+        let mut one = open(1, 0, 3);
         assert_eq!(one.grant(0), [(key(0), 1)]);
         one.spent(&key(0), 0);
         assert_eq!(one.grant(0), [(key(1), 1)]);
@@ -229,11 +217,9 @@ mod tests {
         assert!(one.grant(0).is_empty() && one.is_awaiting());
         one.check(0, at(1_200));
         assert_eq!(one.grant(0), [(key(2), 1)]);
-        one.set_legacy(&key(2), true);
-        assert_eq!(one.grant(0), [(key(3), 1)]);
-        one.spent(&key(3), 1);
-        assert_eq!([0, 1].map(|partition| one.withdraw(&key(partition))), [1, 1]);
-        assert_eq!(one.grant(0), [(key(0), 1), (key(1), 1), (key(3), 1)], "dry ones need no turn");
+        one.spent(&key(2), 1);
+        one.withdraw();
+        assert_eq!(one.grant(0), [(key(0), 1), (key(1), 1), (key(2), 1)], "dry ones need no turn");
     }
 
     #[test]

@@ -4,11 +4,10 @@ use super::Key;
 use super::admin::{QueuePolicy, QueueSettings};
 use super::notice::Notice;
 use super::shared::Shared;
-use crate::error::Error;
 use flotilla_filter::Filter;
 use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::v1;
-use flotilla_proto::v1::receive_response::{GroupState, Response};
+use flotilla_proto::v1::receive_response::GroupState;
 use flotilla_types::TopicName;
 use std::collections::BTreeSet;
 
@@ -55,14 +54,6 @@ impl GroupView {
         }
         self.custom_policy.as_ref().and_then(|policy| policy.max_deliveries).unwrap_or(MAX_DELIVERIES_DEFAULT)
     }
-}
-
-/// Checks the first response to a canary worker. An older node would deliver all records to it.
-pub(super) fn confirm_canary(first: &v1::ReceiveResponse) -> Result<(), Error> {
-    if matches!(&first.response, Some(Response::Group(state)) if state.canary) {
-        return Ok(());
-    }
-    Err(Error::unsupported("canary workers"))
 }
 
 /// Records what a leader reports about the group.

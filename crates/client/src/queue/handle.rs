@@ -94,7 +94,7 @@ impl QueueHandle {
 
     /// Whether the worker has received all records that it can get now: every partition has none left for it or has an
     /// [error](Self::trouble), or the circuit breaker is open. It is false while a leader scans a backlog for records
-    /// that match the filter, except that older nodes do not report this.
+    /// that match the filter.
     ///
     /// Always false without [`QueueBuilder::track_idle`](super::QueueBuilder::track_idle).
     pub fn is_idle(&self) -> bool {

@@ -190,7 +190,7 @@ impl Leases {
                 arrival.start = Start::Unconfirmed;
             }
         }
-        // Retries the extensions that failed or were in flight. Below feature level 16, a new leader also shortens leases.
+        // Retries the extensions that failed or were in flight.
         for held in self.held.values_mut().filter(|held| held.key == *key) {
             if let Stage::InWork { extend_at, is_revoked: false, .. } = &mut held.stage {
                 *extend_at = Some(now);
@@ -224,15 +224,6 @@ impl Leases {
     /// Whether a partition is read, of this topic or of any.
     pub(crate) fn reads(&self, topic: Option<&TopicName>) -> bool {
         self.outboxes.keys().any(|(read, _)| topic.is_none_or(|topic| read == topic))
-    }
-
-    /// Records whether a partition's leader accepts credit limits.
-    pub(crate) fn set_limits(&mut self, key: &Key, has_limits: bool) {
-        if has_limits {
-            self.outbox(key).use_limits();
-        }
-        self.credit.set_legacy(key, !has_limits);
-        self.refill();
     }
 
     /// Whether [`Self::look`] has anything to check.
@@ -300,28 +291,27 @@ impl Leases {
             held = self.in_work + self.waiting.len();
         }
         if self.credit.is_full(self.in_work + self.waiting.len()) {
-            for (key, outbox) in self.outboxes.iter_mut().filter(|(_, outbox)| outbox.has_limits()) {
-                outbox.withdraw(self.credit.withdraw(key));
-            }
+            self.withdraw_credit();
         }
         for (key, records) in self.credit.grant(held) {
             self.outbox(&key).grant(records);
         }
     }
 
-    /// Like `refill`. A full worker also releases the jobs that have no slot, unless their leader would send them again.
+    fn withdraw_credit(&mut self) {
+        self.credit.withdraw();
+        self.outboxes.values_mut().for_each(Outbox::withdraw);
+    }
+
+    /// Like `refill`. A full worker also releases the jobs that have no slot.
     fn balance(&mut self, now: Monotonic) {
         self.refill();
         if self.is_paused() || !self.credit.is_full(self.in_work + self.waiting.len()) {
             return;
         }
         let free = self.credit.places().saturating_sub(self.in_work).min(self.waiting.len());
-        for (since, arrival) in self.waiting.split_off(free) {
-            if self.outbox(&(arrival.record.topic.clone(), arrival.record.partition)).has_limits() {
-                self.release(&arrival.id, now);
-            } else {
-                self.waiting.push_back((since, arrival));
-            }
+        for (_, arrival) in self.waiting.split_off(free) {
+            self.release(&arrival.id, now);
         }
     }
 
@@ -429,9 +419,7 @@ impl Leases {
 
     /// Gives back what has no place and will not get one. Credit goes first, or the same records would come again.
     fn release_waiting(&mut self, now: Monotonic) {
-        for (key, outbox) in &mut self.outboxes {
-            outbox.withdraw(self.credit.withdraw(key));
-        }
+        self.withdraw_credit();
         for (_, arrival) in std::mem::take(&mut self.waiting) {
             self.release(&arrival.id, now);
         }

@@ -114,14 +114,12 @@ pub(crate) struct Outbox {
     queued: VecDeque<Settlement>,
     /// Sent and not answered, in the order they were sent.
     sent: VecDeque<Settlement>,
-    /// The credit that has not been sent yet.
-    credit: usize,
     /// The number of records that the stream has delivered, and the number that it may.
     received: usize,
     limit: usize,
-    /// Whether the leader accepts limits, and if so, the last one that it knows.
-    sent_limit: Option<usize>,
-    /// The leader has credit that is taken back. Until the next stream it is told nothing.
+    /// The last limit that was sent to the leader.
+    sent_limit: usize,
+    /// The options of the stream have changed. Nothing is sent until the next one.
     begins_anew: bool,
     /// Since when the leader owes an answer.
     waits_since: Option<Monotonic>,
@@ -137,7 +135,6 @@ impl Outbox {
 
     /// So many more records may be sent.
     pub(crate) fn grant(&mut self, records: usize) {
-        self.credit += records;
         self.limit = self.limit.max(self.received) + records;
         self.wake.notify_one();
     }
@@ -146,28 +143,16 @@ impl Outbox {
         self.received += records;
     }
 
-    /// The leader accepts limits, which replace the credit from now on.
-    pub(crate) fn use_limits(&mut self) {
-        self.sent_limit.get_or_insert(self.limit.saturating_sub(self.credit));
-    }
-
-    pub(crate) fn has_limits(&self) -> bool {
-        self.sent_limit.is_some()
-    }
-
-    /// Takes back the credit for `unused` records. Without limits, what the leader knows ends only with the stream.
-    pub(crate) fn withdraw(&mut self, unused: usize) {
-        let unsent = std::mem::take(&mut self.credit);
+    /// Takes back the unused credit.
+    pub(crate) fn withdraw(&mut self) {
         self.limit = self.limit.min(self.received);
         if self.has_new_limit() {
             self.wake.notify_one();
-        } else if unused > unsent && !self.has_limits() {
-            self.reopen();
         }
     }
 
     fn has_new_limit(&self) -> bool {
-        self.sent_limit.is_some_and(|sent| sent != self.limit)
+        self.sent_limit != self.limit
     }
 
     /// Requests a new stream. Nothing more is sent on this one.
@@ -176,21 +161,22 @@ impl Outbox {
         self.wake.notify_one();
     }
 
-    /// Whether another stream is needed, without the credit of this one.
+    /// Whether another stream is needed.
     pub(crate) fn begins_anew(&self) -> bool {
         self.begins_anew
     }
 
-    /// The credit that was not told yet.
-    pub(crate) fn take_credit(&mut self) -> Option<v1::Credit> {
-        let records = std::mem::take(&mut self.credit) as i64;
+    /// The credit for the first message of a stream. Limits replace it afterwards.
+    pub(crate) fn initial_credit(&mut self) -> Option<v1::Credit> {
+        self.sent_limit = self.limit;
+        let records = self.limit as i64;
         // Records alone are what is counted; each has the bytes that the largest one takes.
         let bytes = records * limits::BODY_MAX_BYTES as i64;
         (records > 0).then_some(v1::Credit { bytes, records })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.credit == 0 && !self.has_new_limit() && self.queued.is_empty()
+        !self.has_new_limit() && self.queued.is_empty()
     }
 
     /// The next message.
@@ -200,13 +186,9 @@ impl Outbox {
             return None;
         }
         // A withdrawal must precede the releases, or their records would be delivered again.
-        match self.take_credit() {
-            _ if self.has_new_limit() => {
-                self.sent_limit = Some(self.limit);
-                return Some(Request::CreditLimit(CreditLimit { records: self.limit as i64 }));
-            }
-            Some(credit) if !self.has_limits() => return Some(Request::Credit(credit)),
-            _ => {}
+        if self.has_new_limit() {
+            self.sent_limit = self.limit;
+            return Some(Request::CreditLimit(CreditLimit { records: self.limit as i64 }));
         }
         let count = self.queued.len().min(MESSAGE_MAX);
         let settlements: Vec<Wire> = self.queued.range(..count).map(Settlement::to_wire).collect();
@@ -232,7 +214,7 @@ impl Outbox {
 
     /// The stream is over. What was not answered is sent again, before anything else; extensions are made anew.
     pub(crate) fn close(&mut self) {
-        (self.credit, self.received, self.limit, self.sent_limit) = (0, 0, 0, None);
+        (self.received, self.limit, self.sent_limit) = (0, 0, 0);
         self.begins_anew = false;
         self.waits_since = None;
         self.queued.retain(|settlement| !settlement.extends());

@@ -108,7 +108,7 @@ fn leader<'a>(routes: &'a Routes, key: &Key) -> Option<&'a LeaderHint> {
     routes.leadership(key.0.as_str(), key.1)?.leader.as_ref()
 }
 
-/// Follows one leader. Ends with the reason why another stream is needed; `Ok` = only to take credit back.
+/// Follows one leader. Ends with the reason why another stream is needed; `Ok` = only to change its options.
 async fn follow(shared: &Shared, key: &Key, asked: &mut Term, backoff: &mut Backoff) -> Result<()> {
     let mut routes = shared.client.metadata.watch();
     let to = leader(&routes.borrow_and_update(), key).cloned().ok_or_else(|| {
@@ -140,7 +140,7 @@ async fn moved(routes: &mut watch::Receiver<Arc<Routes>>, key: &Key, from: &Lead
     Error::retriable(Reason::NotLeader, "the leader changed while the queue stream was open")
 }
 
-/// One stream, from its first message to its end. `Ok` = it is reopened to withdraw credit or to change options.
+/// One stream, from its first message to its end. `Ok` = it is reopened to change its options.
 async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut Backoff) -> Result<()> {
     shared.set_idle(key, false);
     let (held, mode) = shared.change(|inside| (inside.leases.open(key), inside.mode));
@@ -150,8 +150,8 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
     let mut looks = tokio::time::interval(LEADER_CHECK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_taken = true;
-    let (mut reports_idle, mut latency) = (false, Duration::ZERO);
-    let mut needs_confirmation = shared.look(|inside| inside.group.is_canary);
+    let mut latency = Duration::ZERO;
+    let tracks_idle = shared.look(|inside| inside.group.tracks_idle);
     loop {
         let (reopens, is_awaiting, is_empty) = shared.look(|inside| {
             let has_stale_breaker = inside.mode != mode && inside.group.has_tenants();
@@ -166,9 +166,6 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
         tokio::select! {
             answer = answers.message() => match answer {
                 Ok(Some(answer)) => {
-                    if std::mem::take(&mut needs_confirmation) {
-                        group::confirm_canary(&answer)?;
-                    }
                     // Every stream starts with the group's state, also one that fails right afterwards.
                     if !matches!(answer.response, Some(Response::Group(_))) {
                         backoff.reset();
@@ -176,7 +173,9 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
                     if matches!(answer.response, Some(Response::Settled(_))) {
                         latency = waited(shared, key);
                     }
-                    track_idle(shared, key, &answer, &mut reports_idle);
+                    if tracks_idle {
+                        track_idle(shared, key, &answer);
+                    }
                     take(shared, key, answer)?;
                 }
                 Ok(None) => return Err(Error::outcome_unknown("the leader closed the stream")),
@@ -217,7 +216,7 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         report_cancelled: true,
         partitions: vec![to_wire(key)],
         held,
-        credit: inside.leases.outbox(key).take_credit(),
+        credit: inside.leases.outbox(key).initial_credit(),
         filter: inside.group.requested_filter.clone(),
         confirms_start: true,
         canary: inside.group.is_canary,
@@ -237,13 +236,11 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
     Ok((requests, answers.into_inner()))
 }
 
-/// Updates the partition's idle state. A stream to an older node, which does not report it, is idle once it is open.
-fn track_idle(shared: &Shared, key: &Key, response: &v1::ReceiveResponse, reports_idle: &mut bool) {
+/// Updates the partition's idle state.
+fn track_idle(shared: &Shared, key: &Key, response: &v1::ReceiveResponse) {
     match &response.response {
-        Some(Response::Group(state)) if state.report_idle => *reports_idle = true,
-        Some(Response::Group(_)) => shared.set_idle(key, true),
         Some(Response::Idle(is_idle)) => shared.set_idle(key, *is_idle),
-        Some(Response::Deliveries(_) | Response::Settled(_)) if *reports_idle => shared.set_idle(key, false),
+        Some(Response::Deliveries(_) | Response::Settled(_)) => shared.set_idle(key, false),
         _ => {}
     }
 }
@@ -280,7 +277,6 @@ fn take(shared: &Shared, key: &Key, answer: v1::ReceiveResponse) -> Result<()> {
             Ok(())
         }
         Some(Response::Group(state)) => {
-            shared.change(|inside| inside.leases.set_limits(key, state.credit_limits));
             group::update(shared, key, state);
             Ok(())
         }

@@ -103,12 +103,6 @@ impl Exporter {
         SpanCounts { exported, no_room, not_taken, malformed }
     }
 
-    /// The former name of [`Self::counts`].
-    #[deprecated(note = "renamed to `counts`")]
-    pub fn fate(&self) -> SpanCounts {
-        self.counts()
-    }
-
     /// Stops accepting spans and waits up to one second for the queued spans to be exported.
     pub async fn close(&self) -> SpanCounts {
         self.closing.send_replace(true);

@@ -5,9 +5,9 @@
 use super::wire::transactions;
 use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use flotilla_proto::v1;
-use flotilla_types::{NodeId, PartitionId, Reason, TimestampMs};
+use flotilla_types::{NodeId, PartitionId, TimestampMs};
 use std::time::Duration;
 
 /// Items per page of a list; the lists here are gathered whole.
@@ -83,7 +83,7 @@ pub struct TransactionStatus {
     pub partitions: Vec<(String, PartitionId)>,
     /// The groups whose offsets are part of the transaction.
     pub groups: Vec<String>,
-    /// The coordinator node, or `None` if the response came from an older node.
+    /// The coordinator node.
     pub coordinator: Option<NodeId>,
 }
 
@@ -202,7 +202,7 @@ impl Admin {
     }
 
     /// Like [`Self::abort_transaction`], but fails with `INVALID_TXN_STATE` unless the open transaction has this producer
-    /// and epoch. Below feature level 11, the comparison is not atomic with the abort.
+    /// and epoch.
     pub async fn abort_transaction_in_epoch(
         &self,
         transactional_id: &str,
@@ -214,24 +214,7 @@ impl Admin {
             producer_id,
             producer_epoch,
         });
-        match self
-            .send_abort(v1::AbortTransactionRequest { transactional_id: String::new(), transaction })
-            .await
-        {
-            // An older node sees only the empty ID.
-            Err(error) if error.reason() == Some(Reason::InvalidArgument) => {}
-            result => return result,
-        }
-        let found = self.transaction(transactional_id).await?;
-        if (found.state, found.producer_id, found.producer_epoch)
-            != (TransactionState::Ongoing, producer_id, producer_epoch)
-        {
-            let message = format!(
-                "the transaction of {transactional_id} in epoch {producer_epoch} is not open; nothing was aborted"
-            );
-            return Err(Error::fatal(Reason::InvalidTxnState, message));
-        }
-        self.abort_transaction(transactional_id).await
+        self.send_abort(v1::AbortTransactionRequest { transactional_id: String::new(), transaction }).await
     }
 
     async fn send_abort(&self, request: v1::AbortTransactionRequest) -> Result<TransactionStatus> {

@@ -65,7 +65,7 @@ impl TransactionError {
 pub(crate) fn is_end(error: &Error) -> bool {
     match error.reason() {
         Some(Reason::ProducerFenced | Reason::Unauthenticated) => true,
-        // A new cluster reports a retriable `UNSUPPORTED_VERSION` until it has set its feature level.
+        // A new cluster of 0.4.0 reports a retriable `UNSUPPORTED_VERSION` until it has set its feature level.
         Some(Reason::UnsupportedVersion) => error.action() != Action::Retry,
         _ => false,
     }

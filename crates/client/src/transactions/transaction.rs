@@ -138,7 +138,7 @@ impl Transaction<'_> {
         self.include(&group.shared, pick).await
     }
 
-    /// Acknowledges a queue record when the transaction commits. Requires feature level 9.
+    /// Acknowledges a queue record when the transaction commits.
     ///
     /// Once the call has succeeded, the record's lease cannot expire, and the record no longer counts towards the
     /// worker's concurrency. If the transaction aborts, the record is redelivered after a failed attempt. In a

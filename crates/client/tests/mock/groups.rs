@@ -57,6 +57,8 @@ pub struct Group {
     pub offsets: BTreeMap<i32, i64>,
     /// The leader epochs that were committed with the offsets.
     pub leader_epochs: BTreeMap<i32, Option<i64>>,
+    /// The filter in assignments.
+    pub filter: Option<v1::Filter>,
     /// Every offset commit that was stored, in order.
     pub history: Vec<(i32, i64)>,
     /// Heartbeats seen: member, epoch, full or not, leave.
@@ -98,6 +100,7 @@ impl Default for Group {
             members: BTreeMap::new(),
             offsets: BTreeMap::new(),
             leader_epochs: BTreeMap::new(),
+            filter: None,
             history: Vec::new(),
             heartbeats: Vec::new(),
             heartbeat_faults: VecDeque::new(),
@@ -338,7 +341,7 @@ impl Group {
         let assignment = v1::Assignment {
             group_epoch: self.epoch,
             entries: member.assigned.iter().map(entry).collect(),
-            filter: None,
+            filter: self.filter.clone(),
         };
         Some(v1::HeartbeatResponse {
             member_epoch: member.epoch,

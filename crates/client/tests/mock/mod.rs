@@ -117,8 +117,6 @@ pub struct Cluster {
     pub endpoints: Vec<String>,
     /// The addresses in metadata and leader hints, if they are not `endpoints`.
     pub advertised: Mutex<Vec<String>>,
-    /// Whether the handshake returns the node id, which older nodes omit.
-    pub reports_node_id: std::sync::atomic::AtomicBool,
     pub traces: Mutex<Vec<KeptSpan>>,
     pub partitions: Mutex<Vec<Partition>>,
     /// The topic's id in metadata. Locked after the partitions.
@@ -171,7 +169,6 @@ impl Mock {
             id: Mutex::new("mock".to_owned()),
             endpoints,
             advertised: Mutex::default(),
-            reports_node_id: Default::default(),
             traces: Mutex::default(),
             partitions: Mutex::new(partitions),
             topic_id: Mutex::new(groups::TOPIC_ID.to_owned()),

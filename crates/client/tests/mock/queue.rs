@@ -64,8 +64,6 @@ pub struct Queue {
     pub policies: BTreeMap<String, v1::QueuePolicy>,
     /// Whether the group has `fair_by`. All records belong to one tenant.
     pub has_tenants: bool,
-    /// The names of the schedules.
-    pub schedules: Vec<String>,
     pub faults: VecDeque<QueueFault>,
     /// How each stream began.
     pub opened: Vec<Open>,
@@ -91,7 +89,6 @@ impl Default for Queue {
             dead: Vec::new(),
             policies: BTreeMap::new(),
             has_tenants: false,
-            schedules: Vec::new(),
             faults: VecDeque::new(),
             opened: Vec::new(),
             settled: Vec::new(),

@@ -180,9 +180,7 @@ impl ClusterService for Node {
     type WatchEventsStream = Stream<v1::Event>;
 
     async fn get_metadata(&self, request: Request<v1::GetMetadataRequest>) -> Answer<v1::Metadata> {
-        if self.cluster.reports_node_id.load(Ordering::Relaxed)
-            && request.metadata().get(HEADER).is_some_and(|id| id == QUERY)
-        {
+        if request.metadata().get(HEADER).is_some_and(|id| id == QUERY) {
             let mut status = Status::invalid_argument("another cluster");
             status.metadata_mut().insert(HEADER, self.cluster.id.lock().parse().unwrap());
             status.metadata_mut().insert(flotilla_types::endpoint::NODE_HEADER, (self.node + 1).into());

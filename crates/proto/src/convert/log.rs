@@ -71,21 +71,6 @@ pub fn filter_to_wire(expression: impl std::fmt::Display) -> v1::Filter {
     v1::Filter { expression: expression.to_string(), ..v1::Filter::default() }
 }
 
-/// Rejects a filter that is not empty. Nodes support filters and do not call this function.
-#[doc(hidden)]
-#[deprecated(note = "nodes support filters")]
-pub fn refuse_filter(filter: Option<&v1::Filter>) -> Result<(), Invalid> {
-    match filter {
-        Some(f) if !f.keys.is_empty() || !f.header_equals.is_empty() || !f.expression.is_empty() => {
-            Err(Invalid {
-                reason: flotilla_types::Reason::UnsupportedVersion,
-                ..Invalid::new("filter", "is not supported by this version")
-            })
-        }
-        _ => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

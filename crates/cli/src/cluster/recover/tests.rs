@@ -98,7 +98,7 @@ Shards that are skipped and remain unavailable:
 
 Possible data loss:
   - 1 partition: acknowledged records from FIRST_MISSING_OFFSET on may be missing.
-    Their number is unknown. From feature level 17, new records skip their offsets.
+    Their number is unknown. New records skip their offsets.
   - 1 partition without a surviving copy (EMPTY): ALL records are lost, and offsets restart at 0.
   - 2 coordinators: changes to groups and committed offsets may be undone, so records may be consumed again.
     Transactional producers must initialize again.

@@ -78,7 +78,7 @@ fn losses(plan: &RecoveryPlan) -> Vec<String> {
         &select(|shard| shard.partition.is_some() && !shard.is_empty),
         "partition",
         ": acknowledged records from FIRST_MISSING_OFFSET on may be missing.\n\
-         Their number is unknown. From feature level 17, new records skip their offsets.",
+         Their number is unknown. New records skip their offsets.",
     );
     add(
         &select(|shard| shard.partition.is_some() && shard.is_empty),

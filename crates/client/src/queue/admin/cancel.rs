@@ -3,7 +3,7 @@
 use super::selector::{ChangeOptions, JobSelector};
 use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::queue::wire::queue;
 use flotilla_proto::v1;
 
@@ -18,12 +18,12 @@ pub struct Cancelled {
     pub leased: u64,
     /// Like `leased`, but an open transaction has a settlement for them.
     pub pending_commit: u64,
-    /// Replayed dead letters, which cannot be cancelled below feature level 16.
+    /// Always 0, because replayed dead letters are cancelled like other records.
     pub replayed: u64,
     /// Not cancelled, because they wait to be stored as dead letters.
     pub archiving: u64,
-    /// Whether the records in `leased` and `pending_commit` are not delivered again: any outcome but an acknowledgement
-    /// cancels them. False below feature level 16.
+    /// Always true: the records in `leased` and `pending_commit` are not delivered again. Any outcome but an
+    /// acknowledgement cancels them.
     pub covers_leased: bool,
 }
 
@@ -69,13 +69,10 @@ impl Admin {
                 let request = request.clone();
                 async move { queue(channel).cancel(request).await }
             })
-            .await
-            .map_err(|error| explain(error, target))?;
-            total.covers_leased &= page.covers_leased;
+            .await?;
             total.cancelled += page.cancelled as u64;
             total.leased += page.leased as u64;
             total.pending_commit += page.pending_commit as u64;
-            total.replayed += page.replayed as u64;
             total.archiving += page.archiving as u64;
             on_progress(total);
             if page.next_page_token.is_empty() {
@@ -83,13 +80,5 @@ impl Admin {
             }
             request.page_token = page.next_page_token;
         }
-    }
-}
-
-/// An older node ignores the message ID, and reports that the request selects nothing.
-fn explain(error: Error, target: &JobSelector) -> Error {
-    match (target, error.metadata().get("field").map(String::as_str)) {
-        (JobSelector::MessageId(_), Some("request")) => Error::unsupported("cancellation by message ID"),
-        _ => error,
     }
 }

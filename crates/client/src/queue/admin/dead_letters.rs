@@ -9,7 +9,6 @@ use flotilla_proto::convert::queue::rate_to_wire;
 use flotilla_proto::convert::timestamp_from_wire;
 use flotilla_proto::v1;
 pub use flotilla_types::api::ReplayTo;
-use flotilla_types::rate::whole_per_second;
 use flotilla_types::{Offset, PartitionId, Rate, Reason, TimestampMs};
 use tonic::Streaming;
 
@@ -78,7 +77,7 @@ pub struct DeadLetter {
     pub dead_lettered: Option<TimestampMs>,
     /// The ID of the record's trace. Empty if unknown.
     pub trace_id: String,
-    /// The record's contents, if available. Older nodes do not return its timestamp.
+    /// The record's contents, if available.
     pub record: Option<Record>,
     /// The dead-letter topic and partition.
     pub stored_in: Option<(String, PartitionId)>,
@@ -219,7 +218,7 @@ impl DeadLetterRun {
         Ok(Some(Progress { matched, done, failed }))
     }
 
-    /// The causes of the failures so far, each with its number of dead letters. Older nodes report none.
+    /// The causes of the failures so far, each with its number of dead letters.
     pub fn failures(&self) -> &[(String, u64)] {
         &self.failures
     }
@@ -369,8 +368,7 @@ impl Admin {
         self.replay_dead_letters_at(group, topic, chosen, to, rate, validate_only).await
     }
 
-    /// Like [`Self::replay_dead_letters`], with any rate. An older node refuses a rate that is not a whole number of
-    /// records per second.
+    /// Like [`Self::replay_dead_letters`], with any rate.
     pub async fn replay_dead_letters_at(
         &self,
         group: &str,
@@ -381,7 +379,6 @@ impl Admin {
         validate_only: bool,
     ) -> Result<DeadLetterRun> {
         use v1::replay_dead_letters_request::Mode;
-        let whole = rate.map_or(Some(0), |rate| whole_per_second(rate.records().into(), rate.period()));
         chosen.check()?;
         let (filter, stored_offsets) = chosen.to_wire();
         let mode = match to {
@@ -394,7 +391,7 @@ impl Admin {
             filter,
             stored_offsets,
             mode: mode as i32,
-            records_per_second: whole.map_or(-1, |records| i32::try_from(records).unwrap_or(i32::MAX)),
+            records_per_second: 0,
             rate: rate.map(rate_to_wire),
             validate_only,
         };
@@ -402,14 +399,7 @@ impl Admin {
             let request = request.clone();
             async move { queue(channel).replay_dead_letters(request).await }
         });
-        let answers = answer.await.map_err(|error| {
-            if error.metadata().get("field").is_none_or(|field| field != "records_per_second") {
-                return error;
-            }
-            let message = "the node supports only whole numbers of records per second; upgrade the cluster";
-            Error::fatal(Reason::UnsupportedVersion, message)
-        })?;
-        Ok(DeadLetterRun { answers, is_finished: false, failures: Vec::new() })
+        Ok(DeadLetterRun { answers: answer.await?, is_finished: false, failures: Vec::new() })
     }
 
     /// Permanently deletes dead letters. With `validate_only`, only counts them.

@@ -167,7 +167,7 @@ pub struct JobPage {
 
 impl Admin {
     /// Returns the job at a position, without a scan. A position without a record has the state [`JobState::Unknown`] or
-    /// [`JobState::Deleted`]. Requires feature level 16.
+    /// [`JobState::Deleted`].
     pub async fn get_job(
         &self,
         group: &str,
@@ -185,7 +185,7 @@ impl Admin {
     }
 
     /// Runs a dead, retrying or delayed job now, only in this group, and returns the state that it had. A dead job starts
-    /// again at its first attempt, and a waiting job is unchanged. Any other state is an error. Requires feature level 17.
+    /// again at its first attempt, and a waiting job is unchanged. Any other state is an error.
     pub async fn retry_job(
         &self,
         group: &str,
@@ -206,7 +206,7 @@ impl Admin {
         Ok(JobState::from_wire(response.await?.previous_state()))
     }
 
-    /// Searches a topic until it has found `limit` jobs. Requires feature level 16.
+    /// Searches a topic until it has found `limit` jobs.
     pub async fn list_jobs(
         &self,
         group: &str,

@@ -110,7 +110,7 @@ impl QueueOverview {
 }
 
 impl Admin {
-    /// Lists all queue groups by name, or only the given one. Requires release 0.4.
+    /// Lists all queue groups by name, or only the given one.
     pub async fn list_queues(&self, name: Option<&str>) -> Result<Vec<QueueOverview>> {
         let group_id = name.unwrap_or_default().to_owned();
         let (mut request, mut all) = (v1::ListQueuesRequest { group_id, ..Default::default() }, Vec::new());

@@ -173,19 +173,9 @@ impl Admin {
 
     /// Returns the warnings about a topic from all queue groups that read it or use it for dead letters.
     pub async fn topic_queue_warnings(&self, topic: &str) -> Result<Vec<QueueWarning>> {
-        let mut found = Vec::new();
-        for mut group in self.list_wire_groups("", &[v1::GroupType::Queue as i32]).await? {
-            // An older node lists a group without its policy and warnings.
-            if group.queue_policy.is_none() {
-                group = match self.get_queue_group(&group.group_id).await {
-                    Err(error) if error.reason() == Some(Reason::NotFound) => continue,
-                    result => result?,
-                };
-            }
-            let warnings = group.warnings.into_iter().filter(|wire| wire.topic == topic);
-            found.extend(warnings.map(|wire| QueueWarning { topic: wire.topic, message: wire.message }));
-        }
-        Ok(found)
+        let groups = self.list_wire_groups("", &[v1::GroupType::Queue as i32]).await?;
+        let warnings = groups.into_iter().flat_map(|group| group.warnings).filter(|wire| wire.topic == topic);
+        Ok(warnings.map(|wire| QueueWarning { topic: wire.topic, message: wire.message }).collect())
     }
 
     async fn get_queue_group(&self, group: &str) -> Result<v1::Group> {

@@ -33,7 +33,7 @@ pub struct Rescheduled {
 impl Admin {
     /// Replaces the delivery time and any backoff of jobs that no worker holds, but not their expiry time. Other groups
     /// are not affected. With `dry_run`, the jobs are only counted. `on_progress` receives the totals after each part of
-    /// the backlog. Requires feature level 16.
+    /// the backlog.
     pub async fn reschedule_jobs(
         &self,
         group: &str,

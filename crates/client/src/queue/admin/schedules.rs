@@ -2,14 +2,14 @@
 
 use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::queue::wire::queue;
 use crate::record::Header;
 use bytes::Bytes;
 use flotilla_proto::convert::{duration_to_wire, timestamp_from_wire};
 use flotilla_proto::v1;
 use flotilla_types::schedule::Recurrence;
-use flotilla_types::{Offset, PartitionId, Reason, TimestampMs};
+use flotilla_types::{Offset, PartitionId, TimestampMs};
 use std::time::Duration;
 
 /// What a schedule produces, and when. The key, the value and the headers have at most 16 KiB together.
@@ -31,7 +31,7 @@ pub struct ScheduleSpec {
     /// Their headers, to which `schedule.name` and `schedule.time` are added.
     pub headers: Vec<Header>,
     /// If set, each record expires this long after it was produced, so that runs do not pile up without workers. From
-    /// 1 second to 366 days. Requires feature level 16.
+    /// 1 second to 366 days.
     pub expire_after: Option<Duration>,
 }
 
@@ -130,20 +130,12 @@ impl Admin {
 
     /// Like [`create_schedule`](Self::create_schedule), but updates an existing schedule of this name, which then runs as
     /// the caller. It keeps its pause, and its next time unless the recurrence changes, so an application can call this
-    /// at every start. Requires feature level 16.
+    /// at every start.
     pub async fn replace_schedule(&self, spec: &ScheduleSpec, dry_run: bool) -> Result<Schedule> {
         self.put_schedule(spec, true, dry_run).await
     }
 
-    async fn put_schedule(&self, spec: &ScheduleSpec, replace: bool, dry_run: bool) -> Result<Schedule> {
-        // An older node would create the schedule without its expiry.
-        if spec.expire_after.is_some() && !dry_run {
-            self.send_schedule(spec, replace, true).await?;
-        }
-        self.send_schedule(spec, replace, dry_run).await
-    }
-
-    async fn send_schedule(
+    async fn put_schedule(
         &self,
         spec: &ScheduleSpec,
         replace: bool,
@@ -159,15 +151,7 @@ impl Admin {
                 v1::CreateScheduleRequest { schedule: Some(spec.to_wire()), validate_only, replace };
             async move { queue(channel).create_schedule(request).await }
         });
-        match response.await {
-            Ok(schedule) if spec.expire_after.is_some() && schedule.expire_after.is_none() => {
-                Err(Error::unsupported("expire_after in schedules"))
-            }
-            Err(error) if replace && error.reason() == Some(Reason::AlreadyExists) => {
-                Err(Error::unsupported("replacing a schedule"))
-            }
-            result => result.map(Schedule::from_wire),
-        }
+        response.await.map(Schedule::from_wire)
     }
 
     /// Lists the schedules of one topic or of all topics, by name.

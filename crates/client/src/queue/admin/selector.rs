@@ -17,7 +17,7 @@ pub enum JobSelector {
     Filter(Filter),
     /// Those at these positions, at most 10,000.
     Offsets(Vec<(PartitionId, Offset)>),
-    /// Those with this message ID. Requires feature level 16.
+    /// Those with this message ID.
     MessageId(String),
 }
 
@@ -56,6 +56,6 @@ pub struct ChangeOptions {
     /// Only count the jobs.
     pub dry_run: bool,
     /// Also change the leased jobs, which lose their leases without using an attempt. Their handlers may still be running
-    /// when the next job of a key is delivered. Requires feature level 17.
+    /// when the next job of a key is delivered.
     pub revoke_leases: bool,
 }

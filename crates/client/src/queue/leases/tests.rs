@@ -49,6 +49,13 @@ fn worker(concurrency: usize) -> Leases {
     leases
 }
 
+/// Like `worker`, with a handler that is quick enough to get records ahead.
+fn quick_worker(concurrency: usize) -> Leases {
+    let mut leases = worker(concurrency);
+    leases.credit.worked(Duration::from_millis(1));
+    leases
+}
+
 fn arrive(leases: &mut Leases, numbers: std::ops::Range<u64>, now: Monotonic) {
     leases.arrive(&key(), numbers.map(arrival).collect(), now);
 }
@@ -58,21 +65,20 @@ fn ack(leases: &mut Leases, begun: &Begun, now: Monotonic) {
     assert!(leases.settle(settlement, now).is_none());
 }
 
-/// What the leader is told next: what becomes of which record; and so much credit.
-fn told(leases: &mut Leases, now: Monotonic) -> (Vec<(Outcome, u64)>, i64) {
-    let (mut settled, mut credit) = (Vec::new(), 0);
+/// What the leader is told next: what becomes of which record; and the stream's new limit.
+fn told(leases: &mut Leases, now: Monotonic) -> (Vec<(Outcome, u64)>, Option<i64>) {
+    let (mut settled, mut limit) = (Vec::new(), None);
     while let Some(request) = leases.outbox(&key()).next("billing", now) {
         match request {
-            Request::Credit(more) => credit += more.records,
-            Request::CreditLimit(limit) => credit = limit.records,
+            Request::CreditLimit(new) => limit = Some(new.records),
             Request::Settle(request) => settled.extend(request.settlements.into_iter().map(|settlement| {
                 let number = std::str::from_utf8(&settlement.delivery_id).unwrap().parse().unwrap();
                 (settlement.outcome(), number)
             })),
-            Request::Open(open) => panic!("not from here: {open:?}"),
+            other @ (Request::Open(_) | Request::Credit(_)) => panic!("not from here: {other:?}"),
         }
     }
-    (settled, credit)
+    (settled, limit)
 }
 
 fn answer(leases: &mut Leases, number: u64, error: Option<v1::Error>, now: Monotonic) -> Vec<Finished> {
@@ -91,27 +97,25 @@ fn lease_expired() -> Option<v1::Error> {
 #[test]
 fn a_place_is_free_once_the_work_is_done_and_credit_once_that_is_answered() {
     let mut leases = worker(2);
-    assert_eq!(told(&mut leases, at(0)), (vec![], 2));
+    assert_eq!(told(&mut leases, at(0)), (vec![], Some(2)));
     arrive(&mut leases, 0..2, at(0));
     let begun = leases.begin(9, at(0));
     assert_eq!((begun.len(), leases.counts()), (2, (2, 0)));
     assert!(leases.begin(9, at(0)).is_empty());
     ack(&mut leases, &begun[0], at(10_000));
     assert_eq!((leases.counts(), leases.held()), ((1, 0), 2));
-    assert_eq!(told(&mut leases, at(10_000)), (vec![(Outcome::Ack, 0)], 0));
+    assert_eq!(told(&mut leases, at(10_000)), (vec![(Outcome::Ack, 0)], None));
     let finished = answer(&mut leases, 0, None, at(10_000));
     assert!(matches!(&finished[..], [(_, Ok(()))]));
-    assert_eq!((told(&mut leases, at(10_000)), leases.held()), ((vec![], 1), 1));
+    assert_eq!((told(&mut leases, at(10_000)), leases.held()), ((vec![], Some(3)), 1));
 }
 
 #[test]
 fn a_full_worker_withdraws_its_credit_before_it_releases_the_jobs_without_a_slot() {
     let (mut leases, other) = (worker(1), (key().0, PartitionId(1)));
-    leases.set_limits(&key(), true);
-    assert_eq!(told(&mut leases, at(0)), (vec![], 1));
+    assert_eq!(told(&mut leases, at(0)), (vec![], Some(1)));
     leases.skip(&key(), 0);
     leases.open(&other);
-    leases.set_limits(&other, true);
     let mut first = arrival(9);
     first.record.partition = other.1;
     leases.arrive(&other, vec![first], at(1));
@@ -122,7 +126,7 @@ fn a_full_worker_withdraws_its_credit_before_it_releases_the_jobs_without_a_slot
 
 #[test]
 fn a_cancelled_job_does_not_start_and_a_running_one_keeps_its_lease() {
-    let mut leases = worker(1);
+    let mut leases = quick_worker(1);
     arrive(&mut leases, 0..3, at(0));
     let running = leases.begin(1, at(0)).remove(0);
     leases.cancel(&["0".into(), "1".into()], at(1));
@@ -135,14 +139,14 @@ fn a_cancelled_job_does_not_start_and_a_running_one_keeps_its_lease() {
 #[test]
 fn after_a_record_that_cannot_be_read_others_come() {
     let mut leases = worker(1);
-    assert_eq!(told(&mut leases, at(0)), (vec![], 1));
+    assert_eq!(told(&mut leases, at(0)), (vec![], Some(1)));
     leases.skip(&key(), 1);
-    assert_eq!(told(&mut leases, at(0)), (vec![], 1));
+    assert_eq!(told(&mut leases, at(0)), (vec![], Some(2)));
 }
 
 #[test]
 fn a_record_that_waits_for_long_goes_to_another_worker_and_no_more_come_until_there_is_use_for_them() {
-    let mut leases = worker(1);
+    let mut leases = worker(3);
     arrive(&mut leases, 0..3, at(0));
     let begun = leases.begin(1, at(0));
     told(&mut leases, at(0));
@@ -156,9 +160,9 @@ fn a_record_that_waits_for_long_goes_to_another_worker_and_no_more_come_until_th
     ack(&mut leases, &begun[0], at(5_000));
     told(&mut leases, at(5_000));
     answer(&mut leases, 0, None, at(5_000));
-    assert_eq!((leases.held(), told(&mut leases, at(5_000)).1), (0, 0));
+    assert_eq!((leases.held(), told(&mut leases, at(5_000)).1), (0, None));
     assert!(leases.begin(1, at(5_000)).is_empty(), "the application asks in vain");
-    assert_eq!(told(&mut leases, at(5_000)).1, 1);
+    assert_eq!(told(&mut leases, at(5_000)).1, Some(6));
 }
 
 #[test]
@@ -186,7 +190,7 @@ fn a_lease_is_extended_while_the_work_lasts() {
 
 #[test]
 fn a_record_that_was_taken_back_is_not_begun_and_one_in_work_says_so() {
-    let mut leases = worker(1);
+    let mut leases = worker(2);
     arrive(&mut leases, 0..2, at(0));
     let begun = leases.begin(1, at(0));
     leases.lost(&["0".into(), "1".into(), "unknown".into()]);
@@ -201,7 +205,7 @@ fn a_record_that_was_taken_back_is_not_begun_and_one_in_work_says_so() {
 
 #[test]
 fn a_stream_that_begins_again_names_what_is_held_and_a_record_that_is_told_again_is_the_same() {
-    let mut leases = worker(2);
+    let mut leases = quick_worker(2);
     arrive(&mut leases, 0..4, at(0));
     let begun = leases.begin(2, at(0));
     ack(&mut leases, &begun[0], at(5));
@@ -218,46 +222,44 @@ fn a_stream_that_begins_again_names_what_is_held_and_a_record_that_is_told_again
 
 #[test]
 fn a_stopped_worker_gives_back_what_it_has_not_begun_and_what_still_comes() {
-    let mut leases = worker(1);
+    let mut leases = quick_worker(1);
     arrive(&mut leases, 0..2, at(0));
     let begun = leases.begin(1, at(0));
     told(&mut leases, at(0));
     leases.limit(Some(0), at(0));
     arrive(&mut leases, 2..3, at(0));
-    assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 1), (Outcome::Release, 2)], 0));
+    assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 1), (Outcome::Release, 2)], Some(2)));
     leases.close(at(0));
     arrive(&mut leases, 3..4, at(0));
     ack(&mut leases, &begun[0], at(0));
-    assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 3), (Outcome::Ack, 0)], 0));
+    assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 3), (Outcome::Ack, 0)], None));
     for number in 0..4 {
         answer(&mut leases, number, None, at(0));
     }
-    assert_eq!((leases.held(), told(&mut leases, at(0)).1), (0, 0));
+    assert_eq!((leases.held(), told(&mut leases, at(0)).1), (0, None));
 }
 
 #[test]
 fn a_stopped_worker_takes_credit_back_before_it_gives_records_back_and_then_tries_one() {
     let mut leases = worker(4);
     leases.limit(Some(0), at(0));
-    assert!(!leases.outbox(&key()).begins_anew(), "the leader has no credit yet");
-    assert_eq!(told(&mut leases, at(0)), (vec![], 0));
+    assert_eq!(told(&mut leases, at(0)), (vec![], None), "the leader has no credit yet");
     leases.limit(None, at(0));
-    assert_eq!(told(&mut leases, at(0)), (vec![], 4));
+    assert_eq!(told(&mut leases, at(0)), (vec![], Some(4)));
     arrive(&mut leases, 0..1, at(0));
     leases.limit(Some(0), at(0));
-    assert!(leases.outbox(&key()).begins_anew(), "three more could come");
-    assert_eq!(told(&mut leases, at(0)), (vec![], 0));
-    leases.close_stream(&key(), at(0));
-    assert_eq!(leases.open(&key()), ["0"]);
-    assert!(!leases.outbox(&key()).begins_anew());
-    assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 0)], 0));
+    let first = leases.outbox(&key()).next("billing", at(0));
+    assert!(
+        matches!(first, Some(Request::CreditLimit(limit)) if limit.records == 1),
+        "three more could come"
+    );
+    assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 0)], None));
     answer(&mut leases, 0, None, at(0));
     leases.limit(Some(1), at(0));
-    assert_eq!(told(&mut leases, at(0)), (vec![], 1));
+    assert_eq!(told(&mut leases, at(0)), (vec![], Some(2)));
     arrive(&mut leases, 1..2, at(0));
     leases.limit(Some(0), at(0));
-    assert!(!leases.outbox(&key()).begins_anew(), "all credit is used up");
-    assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 1)], 0));
+    assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 1)], None), "all credit is used up");
 }
 
 #[test]
@@ -274,7 +276,7 @@ fn a_settlement_without_an_answer_ends_as_unknown() {
 
 #[test]
 fn a_partition_that_is_gone_ends_its_settlements_and_its_work() {
-    let mut leases = worker(2);
+    let mut leases = quick_worker(2);
     arrive(&mut leases, 0..3, at(0));
     let begun = leases.begin(2, at(0));
     ack(&mut leases, &begun[0], at(0));
@@ -288,7 +290,7 @@ fn a_partition_that_is_gone_ends_its_settlements_and_its_work() {
 
 #[test]
 fn a_start_is_confirmed_only_for_records_with_a_place_and_before_they_start() {
-    let mut leases = worker(1);
+    let mut leases = quick_worker(1);
     let unconfirmed = |number| Arrival { start: Start::Unconfirmed, ..arrival(number) };
     leases.arrive(&key(), (0..3).map(unconfirmed).collect(), at(0));
     assert!(leases.begin(9, at(0)).is_empty() && leases.begin(9, at(0)).is_empty());

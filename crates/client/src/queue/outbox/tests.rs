@@ -1,7 +1,7 @@
 //! A settlement is sent until it gets a response, and succeeds only if it took effect itself.
 
 use super::*;
-use flotilla_proto::v1::receive_request::Request;
+use flotilla_proto::v1::receive_request::{CreditLimit, Request};
 use flotilla_types::{PartitionId, TopicName};
 use std::time::Duration;
 
@@ -43,10 +43,12 @@ fn credit_goes_first_and_settlements_go_together() {
         outbox.push(settlement(id, Outcome::Ack));
     }
     outbox.grant(2);
-    outbox.grant(3);
-    let Some(Request::Credit(credit)) = outbox.next("billing", at(0)) else { panic!("credit comes first") };
-    assert_eq!(credit.records, 5);
-    assert!(credit.bytes >= 5 * limits::LARGE_RECORD_MAX_BYTES as i64);
+    let credit = outbox.initial_credit().unwrap();
+    assert_eq!(credit.records, 2);
+    assert!(credit.bytes >= 2 * limits::LARGE_RECORD_MAX_BYTES as i64);
+    outbox.grant(1);
+    outbox.grant(2);
+    assert_eq!(outbox.next("billing", at(0)), Some(Request::CreditLimit(CreditLimit { records: 5 })));
     assert_eq!(ids(outbox.next("billing", at(0))), ["a", "b"]);
     assert!(outbox.next("billing", at(0)).is_none() && outbox.is_empty());
 }

@@ -30,7 +30,11 @@ struct Session {
     member: String,
     probe: v1::receive_request::Probe,
     tenant: Option<u64>,
-    credit: i64,
+    /// The number of records that the stream has delivered, and the number that it may.
+    delivered: i64,
+    limit: i64,
+    /// Whether the last search had no credit.
+    had_no_credit: bool,
     answers: Answers,
 }
 
@@ -42,6 +46,8 @@ impl Session {
 
     /// Hands out what there is credit for, as long as this node leads.
     async fn hand_out(&mut self) -> Result<(), Status> {
+        let credit = self.limit - self.delivered;
+        let is_new_credit = std::mem::replace(&mut self.had_no_credit, credit <= 0) && credit > 0;
         let (mut deliveries, lost) = {
             let partitions = self.cluster.partitions.lock();
             let log = &partitions[self.partition as usize];
@@ -53,15 +59,18 @@ impl Session {
                 return Err(Status::cancelled("the member has opened another stream"));
             }
             let lost = queue.lost(&self.member);
-            (queue.hand_out(self.partition, log, (&self.member, self.probe), self.credit), lost)
+            (queue.hand_out(self.partition, log, (&self.member, self.probe), credit), lost)
         };
         if !lost.is_empty() {
             self.tell(Tells::LeaseLost(v1::LeaseLost { delivery_ids: lost })).await?;
         }
         if !deliveries.is_empty() {
             deliveries.iter_mut().for_each(|delivery| delivery.tenant = self.tenant);
-            self.credit -= deliveries.len() as i64;
+            self.delivered += deliveries.len() as i64;
+            self.had_no_credit = self.delivered >= self.limit;
             self.tell(Tells::Deliveries(v1::Deliveries { deliveries })).await?;
+        } else if is_new_credit {
+            self.tell(Tells::Empty(v1::receive_response::Empty {})).await?;
         }
         Ok(())
     }
@@ -108,7 +117,7 @@ async fn serve(
         return Err(status(&Failure::new(Reason::GroupTypeMismatch, "group consumers is a consumer group")));
     }
     let (partition, member) = (open.partitions[0].partition, open.member_id.clone());
-    let credit = open.credit.map_or(0, |credit| credit.records);
+    let limit = open.credit.map_or(0, |credit| credit.records);
     let probe = open.probe();
     let tenant = (open.tenant_breaker.is_some() && cluster.queue.lock().has_tenants).then_some(7);
     let (number, state) = {
@@ -126,7 +135,19 @@ async fn serve(
         });
         (queue.open(open), state)
     };
-    let mut session = Session { cluster, node, partition, number, member, probe, tenant, credit, answers };
+    let mut session = Session {
+        cluster,
+        node,
+        partition,
+        number,
+        member,
+        probe,
+        tenant,
+        delivered: 0,
+        limit,
+        had_no_credit: true,
+        answers,
+    };
     if let Some(state) = state {
         session.tell(Tells::Group(state)).await?;
     }
@@ -136,9 +157,9 @@ async fn serve(
         match request {
             Err(_) => {} // nothing was said
             Ok(request) => match request?.and_then(|request| request.request) {
-                Some(Told::Credit(more)) => session.credit += more.records,
+                Some(Told::CreditLimit(limit)) => session.limit = limit.records,
                 Some(Told::Settle(request)) => session.settle(request).await?,
-                Some(Told::CreditLimit(_)) => return Err(Status::invalid_argument("an unconfirmed limit")),
+                Some(Told::Credit(_)) => return Err(Status::invalid_argument("credit instead of a limit")),
                 Some(Told::Open(_)) => return Err(Status::invalid_argument("a second Open")),
                 None => return Ok(()),
             },
@@ -252,27 +273,12 @@ impl Service for Node {
         Ok(Response::new(v1::RescheduleResponse { rescheduled: 2, leased: 1, next_page_token }))
     }
 
-    /// Like version 0.2, which ignores `message_id` and does not cancel a leased record.
-    async fn cancel(&self, request: Request<v1::CancelRequest>) -> Answer<v1::CancelResponse> {
-        if !request.get_ref().message_id.is_empty() {
-            return Err(status(
-                &Failure::new(Reason::InvalidArgument, "nothing is selected").with("field", "request"),
-            ));
-        }
-        Ok(Response::new(v1::CancelResponse { leased: 1, ..Default::default() }))
+    async fn cancel(&self, _: Request<v1::CancelRequest>) -> Answer<v1::CancelResponse> {
+        Err(Status::unimplemented("cancel"))
     }
 
-    /// Like version 0.2, which ignores `replace` and `expire_after`.
-    async fn create_schedule(&self, request: Request<v1::CreateScheduleRequest>) -> Answer<v1::Schedule> {
-        let request = request.into_inner();
-        let (schedule, mut queue) = (request.schedule.unwrap(), self.cluster.queue.lock());
-        if queue.schedules.contains(&schedule.name) {
-            return Err(status(&Failure::new(Reason::AlreadyExists, "the schedule exists")));
-        }
-        if !request.validate_only {
-            queue.schedules.push(schedule.name.clone());
-        }
-        Ok(Response::new(v1::Schedule { expire_after: None, ..schedule }))
+    async fn create_schedule(&self, _: Request<v1::CreateScheduleRequest>) -> Answer<v1::Schedule> {
+        Err(Status::unimplemented("create_schedule"))
     }
 
     async fn list_schedules(
