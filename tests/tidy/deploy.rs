@@ -161,6 +161,22 @@ fn the_unit_gives_a_node_little_beyond_its_sockets_and_files() {
 }
 
 #[test]
+fn every_service_has_the_sandbox_of_the_node() {
+    let read = |name: &str| {
+        std::fs::read_to_string(repository::root().join(format!("deploy/systemd/{name}.service")))
+            .expect("the unit exists")
+    };
+    let node = read("flotilla");
+    let settings = node.lines().skip_while(|line| !line.starts_with("UMask="));
+    let sandbox: Vec<&str> =
+        settings.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with('#')).collect();
+    assert!(sandbox.contains(&"SystemCallFilter=@system-service"), "{sandbox:?}");
+    for name in ["flotilla-standby", "flotilla-failover", "flotilla-unplanned-failover"] {
+        assert!(read(name).ends_with(&format!("{}\n", sandbox.join("\n"))), "{name}");
+    }
+}
+
+#[test]
 #[ignore = "needs Docker Compose: scripts/soak once shipped"]
 fn compose_takes_its_file() {
     let compose = provided::compose_plugin();
