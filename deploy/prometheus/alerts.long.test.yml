@@ -8,8 +8,8 @@ tests:
   - name: an upgrade that is finalized after 25 hours, without a node that returns with an old build
     interval: 1m
     input_series:
-      - { series: 'flotilla_feature_level_supported{node="1"}', values: '1x1600' }
-      - { series: 'flotilla_feature_level{node="1"}', values: '0x1500 1x100' }
+      - { series: 'flotilla_feature_level_supported{node="1"}', values: '18x1600' }
+      - { series: 'flotilla_feature_level{node="1"}', values: '17x1500 18x100' }
       - { series: 'flotilla_outdated_nodes{node="1"}', values: '0x1530 1x70' }
     alert_rule_test:
       - { eval_time: 23h, alertname: FlotillaUpgradeNotFinalized, exp_alerts: [] }

@@ -154,7 +154,6 @@ groups:
       # | --- | --- |
       # | The controller has no majority | Start the other nodes. If their data is lost too, the last resort is a [forced recovery](docs/operating/failures.md#forced-recovery) |
       # | A forced recovery has declared the node's data lost | Stop the node, move its data directory away, and start it again |
-      # | The feature level is below 3 | [Finalize the upgrade without the node](docs/operating/upgrading.md#upgrading-after-a-disk-loss) |
       # | `heal.automatic` is `false` | Run `flotilla node heal NODE` |
       # | The node healed from another quarantine in the last 24 hours | Replace the disk, or run `flotilla node heal NODE` to keep using it |
       # | The node is not a cluster member | Set `join` to [add it](docs/operating/nodes.md#adding-a-node), or stop it and remove it from `initial_nodes` |
