@@ -117,9 +117,6 @@ pub enum Denied {
         "managing tokens and ACLs requires an administrator's token, even when authentication is not required"
     )]
     NoAdministrator,
-    /// The request has an id that older nodes cannot read.
-    #[error("{}", .0.message)]
-    UnsupportedId(Box<Failure>),
 }
 
 impl Denied {
@@ -136,8 +133,7 @@ impl Denied {
             | Self::NotReady
             | Self::NotAllowed { .. }
             | Self::CredentialEnded
-            | Self::NoAdministrator
-            | Self::UnsupportedId(_) => None,
+            | Self::NoAdministrator => None,
         }
     }
 }
@@ -170,7 +166,6 @@ impl Describe for Denied {
                 if *obstacle == Obstacle::Deny { failure.with("denied", permission) } else { failure }
             }
             Self::CredentialEnded => Failure::new(Reason::LeaderNotAvailable, message).with("token", "ended"),
-            Self::UnsupportedId(failure) => (**failure).clone(),
             _ => Failure::new(Reason::PermissionDenied, message),
         }
     }

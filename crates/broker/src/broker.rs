@@ -7,7 +7,6 @@ mod events;
 pub(crate) mod gate;
 mod needs;
 pub(crate) mod observer;
-mod relay;
 mod subscription;
 
 pub use api::{
@@ -119,6 +118,8 @@ pub struct Broker {
 
 /// A stopping node waits this long to learn which nodes have room for its leaders.
 const CAPACITY_WAIT: std::time::Duration = std::time::Duration::from_millis(250);
+/// The blocking reads and validations that can wait for the work pool.
+const POOL_QUEUE_MAX: usize = 1024;
 
 impl std::fmt::Debug for Broker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -230,7 +231,7 @@ impl Broker {
         let pool = if work_in_place {
             Pool::in_place(metrics.clone())
         } else {
-            Pool::threads(config.pool_threads as usize, config.pool_queue as usize, metrics.clone())
+            Pool::threads(config.pool_threads as usize, POOL_QUEUE_MAX, metrics.clone())
         };
         let is_alone = transport.peers().iter().all(|node| *node == info.id);
         let cluster_clock = Arc::new(ClusterClock::new(clock, config.max_clock_skew, is_alone));
@@ -241,7 +242,6 @@ impl Broker {
             cluster_clock.clone(),
             config.forward_timeout,
             metrics.clone(),
-            serving.as_ref().ok().map(|serving| serving.host.clone()),
             background.clone(),
         );
         let core = Arc::new(Core {

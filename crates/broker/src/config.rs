@@ -41,26 +41,14 @@ pub struct Config {
     #[setting(default = "500ms")]
     #[serde(with = "flotilla_types::duration")]
     pub shed_after: Duration,
-    /// The retry backoff that an OVERLOADED response suggests to the client.
-    #[setting(default = "100ms", advanced)]
-    #[serde(with = "flotilla_types::duration")]
-    pub overloaded_retry: Duration,
     /// Default timeout for produce requests that set none.
     #[setting(default = "30s", advanced)]
     #[serde(with = "flotilla_types::duration")]
     pub produce_timeout: Duration,
-    /// Maximum timeout of a produce request. Matches how long a client tries to deliver a record.
-    #[setting(default = "2m", advanced)]
-    #[serde(with = "flotilla_types::duration")]
-    pub produce_timeout_max: Duration,
     /// Whether `Send`, the HTTP API and SQS copy a request's `baggage` to its records, where every reader of the topic
     /// can see it.
     #[setting(default = false)]
     pub store_baggage: bool,
-    /// Compressed bodies of at least this size are validated on the work pool instead of the connection's task.
-    /// Decompressing this much takes about 0.1 ms.
-    #[setting(default = "64KiB", advanced)]
-    pub check_inline_bytes: ByteSize,
     /// Size of the node's cache of recent batches, which serves consumers near the end of the log.
     #[setting(default = "128MiB")]
     pub tail_bytes: ByteSize,
@@ -84,14 +72,6 @@ pub struct Config {
     /// Maximum number of concurrent blocking reads and validations. Each holds at most one response in memory.
     #[setting(default = 8, advanced)]
     pub pool_threads: u32,
-    /// Maximum number of blocking reads and validations queued for the pool.
-    #[setting(default = 1024, advanced)]
-    pub pool_queue: u32,
-    /// How often each node reconciles its running shards with the controller's state. It also does so after each
-    /// change.
-    #[setting(default = "1s", advanced)]
-    #[serde(with = "flotilla_types::duration")]
-    pub reconcile_interval: Duration,
     /// How often the controller's leader checks liveness, placement and balance.
     #[setting(default = "2s", advanced)]
     #[serde(with = "flotilla_types::duration")]
@@ -272,10 +252,6 @@ pub struct GroupsConfig {
     /// At least 1.
     #[setting(default = 16384)]
     pub held_max: u32,
-    /// Maximum number of heartbeats forwarded by this node that other nodes hold. Further heartbeats are not held
-    /// there. At least 1.
-    #[setting(default = 4096, advanced)]
-    pub forwards_held_max: u32,
 }
 
 /// A longer grace would only keep records from workers.
@@ -289,9 +265,6 @@ pub struct QueuesConfig {
     #[setting(default = "2s")]
     #[serde(with = "flotilla_types::duration")]
     pub reconnect_grace: Duration,
-    /// Has no effect, because waiting jobs are on disk.
-    #[setting(default = "1GiB", advanced)]
-    pub table_bytes: ByteSize,
     /// Not a setting. Tests lower the number of waiting jobs in memory, to at least 2, so that a few jobs suffice to park some.
     #[serde(skip)]
     pub window: Option<usize>,
@@ -368,7 +341,6 @@ impl Config {
             ("produce_in_flight_shard_batches", self.produce_in_flight_shard_batches),
             ("fetch_max_partitions", self.fetch_max_partitions),
             ("pool_threads", self.pool_threads),
-            ("pool_queue", self.pool_queue),
             ("producers_max", self.producers_max),
             ("producers_burst", self.producers_burst),
             ("default_partitions", self.default_partitions),
@@ -379,7 +351,6 @@ impl Config {
             ("moves.large_copies_max", self.moves.large_copies_max),
             ("groups.members_max", self.groups.members_max),
             ("groups.held_max", self.groups.held_max),
-            ("groups.forwards_held_max", self.groups.forwards_held_max),
         ];
         for (key, value) in counts {
             if value == 0 {
@@ -387,7 +358,6 @@ impl Config {
             }
         }
         let intervals = [
-            ("reconcile_interval", self.reconcile_interval),
             ("plan_interval", self.plan_interval),
             ("retention_interval", self.retention_interval),
             ("finalize_delay", self.finalize_delay),

@@ -25,7 +25,6 @@ use crate::background::Background;
 use crate::context::current;
 use crate::telemetry::metrics::Metrics;
 use bytes::Bytes;
-use flotilla_raft::Host;
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{Clock, LogIndex, Monotonic, NodeId};
 use futures::FutureExt;
@@ -93,8 +92,6 @@ pub(crate) struct Peers {
     /// Timeout of a request that is not a long poll.
     pub timeout: Duration,
     metrics: Metrics,
-    /// `None` on a quarantined node.
-    host: Option<Arc<Host>>,
     background: Background,
     /// When each node last responded to each request with [`Error::Unsupported`].
     rejections: Mutex<BTreeMap<(NodeId, wire::Name<'static>), Monotonic>>,
@@ -107,15 +104,9 @@ impl Peers {
         clock: Arc<dyn Clock>,
         timeout: Duration,
         metrics: Metrics,
-        host: Option<Arc<Host>>,
         background: Background,
     ) -> Self {
-        Self { node, forward, clock, timeout, metrics, host, background, rejections: Mutex::default() }
-    }
-
-    /// Whether all nodes read byte fields from the payload of a message.
-    fn sends_raw(&self) -> bool {
-        self.host.as_ref().is_some_and(|host| host.level() >= flotilla_types::FeatureLevel::V0_3)
+        Self { node, forward, clock, timeout, metrics, background, rejections: Mutex::default() }
     }
 
     /// The reasons of those nodes that run but stay out of consensus.
@@ -155,7 +146,7 @@ impl Peers {
         timeout: Duration,
         time_left: Duration,
     ) -> impl Future<Output = Result<R::Response, PeerError>> + use<'a, R> {
-        let sent = self.transmit(node, wire::encode_request(request, time_left, self.sends_raw()), timeout);
+        let sent = self.transmit(node, wire::encode_request(request, time_left), timeout);
         sent.map(move |response| self.decode::<R>(node, response))
     }
 

@@ -127,15 +127,7 @@ impl Gateway {
                 Err(Error::outcome_unknown(format!("node {node} lost its leadership before it responded")))
             }
         };
-        result.map_err(|error| {
-            if !error.needs_upgrade() {
-                return error.describe();
-            }
-            let (topic, partition) = partition;
-            let message =
-                format!("node {node} leads {topic}/{partition}, and needs an upgrade to serve other nodes");
-            Failure::new(Reason::UnsupportedVersion, message)
-        })
+        result.map_err(|error| error.describe())
     }
 
     /// Like [`Self::call_leader`], for a request that can be repeated whatever its outcome.

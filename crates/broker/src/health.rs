@@ -34,7 +34,6 @@ pub use isolation::ISOLATION;
 
 use crate::admin::Admin;
 use crate::admin::partitions::{PartitionState, states_from_reports};
-use crate::config::DiskConfig;
 use crate::context::Context;
 use crate::core::Core;
 use crate::core::control::reports::NodeReport;
@@ -197,7 +196,7 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         ],
     };
     checks.extend([
-        partial(check_disks(reports, &admin.config.disk)),
+        partial(check_disks(reports)),
         partial(check_backlog(reports, admin.config.produce_in_flight_bytes.0)),
         partial(check_broken(reports)),
         partial(check_orphans(reports)),
@@ -398,9 +397,9 @@ fn check_replicas(visible: &Routes, states: &[PartitionState]) -> Check {
 pub const DISK: Kind =
     Kind { name: "disk", remedy: "Free or add disk space. If a node reports an error, check its disk." };
 
-fn check_disks(reports: &BTreeMap<NodeId, NodeReport>, limits: &DiskConfig) -> Check {
+fn check_disks(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let worst = reports.values().map(|report| report.disk).max().unwrap_or(DiskState::Normal);
-    // Older nodes report a failed measurement as a size of 0.
+    // A quarantined node has not measured its disk.
     let error = |r: &NodeReport| {
         r.disk_error.clone().or_else(|| (r.disk_total == 0).then(|| "free space is unknown".to_owned()))
     };
@@ -421,8 +420,7 @@ fn check_disks(reports: &BTreeMap<NodeId, NodeReport>, limits: &DiskConfig) -> C
             match r.disk {
                 DiskState::Normal => free,
                 DiskState::NearlyFull | DiskState::Full => {
-                    // Older nodes do not report their limits.
-                    let resume = r.disk_resume_free.unwrap_or_else(|| limits.resume_free(r.disk_total));
+                    let resume = r.disk_resume_free.unwrap_or_default();
                     format!(
                         "{free}, writes resume at {} free: {}",
                         mib(resume),
@@ -569,7 +567,7 @@ mod tests {
             archive_problems: BTreeMap::new(),
             version: String::new(),
             incomplete: BTreeSet::new(),
-            disk_resume_free: None,
+            disk_resume_free: Some(12 << 30),
             controller: None,
             near_limits: Vec::new(),
             stalled_groups: Vec::new(),
@@ -588,7 +586,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_is_told_with_what_it_takes_to_be_used_again() {
-        let told = |disk, free: u64| check_disks(&report(disk, free << 30), &DiskConfig::default());
+        let told = |disk, free: u64| check_disks(&report(disk, free << 30));
         let normal = told(DiskState::Normal, 50);
         assert_eq!(
             (normal.status, normal.detail.as_str()),
@@ -599,7 +597,7 @@ mod tests {
         assert!(nearly.detail.contains("11GiB of 100GiB free, writes resume at 12GiB free"), "{nearly:?}");
         let mut small = report(DiskState::NearlyFull, 1 << 30);
         small.values_mut().for_each(|of| (of.disk_total, of.disk_resume_free) = (2 << 30, Some(4 << 30)));
-        let detail = check_disks(&small, &DiskConfig::default()).detail;
+        let detail = check_disks(&small).detail;
         assert!(
             detail.contains("resume at 4GiB free") && detail.contains("broker.disk.soft_free_bytes"),
             "{detail}"
@@ -618,9 +616,9 @@ mod tests {
             assert!(disk.detail.contains(error.unwrap_or(" free")), "{disk:?}");
             assert_eq!(node.broker.core.metrics.disk_measurement_failed.get(), i64::from(error.is_some()));
         }
-        let mut older = report(DiskState::Normal, 0);
-        older.values_mut().for_each(|report| report.disk_total = 0);
-        assert_eq!(check_disks(&older, &DiskConfig::default()).detail, "node 2: free space is unknown");
+        let mut unmeasured = report(DiskState::Normal, 0);
+        unmeasured.values_mut().for_each(|report| report.disk_total = 0);
+        assert_eq!(check_disks(&unmeasured).detail, "node 2: free space is unknown");
     }
 
     #[test]

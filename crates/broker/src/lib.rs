@@ -40,6 +40,7 @@ pub mod groups;
 pub mod health;
 pub mod membership;
 pub mod memory;
+mod migration;
 pub mod monitor;
 mod placement;
 pub mod produce;

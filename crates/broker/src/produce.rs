@@ -39,7 +39,7 @@ pub use trace::ProduceTrace;
 
 use crate::context::Context;
 use crate::core::Core;
-use crate::core::admission::Overloaded;
+use crate::core::admission::{OVERLOADED_BACKOFF, Overloaded};
 use crate::core::disk::DiskState;
 use crate::core::pool::WhenFull;
 use crate::routes::TopicRoute;
@@ -52,7 +52,7 @@ use flotilla_machine::Append;
 use flotilla_types::error::Describe;
 use flotilla_types::record::kafka::{Error as KafkaError, codec, is_compressed};
 use flotilla_types::trace::Carried;
-use flotilla_types::{Compression, FeatureLevel, Monotonic, limits};
+use flotilla_types::{Compression, Monotonic, limits};
 use join::Prepared;
 use schema::Validator;
 use stages::Timed;
@@ -60,6 +60,11 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
+
+/// The longest timeout of a request. A client tries to deliver a record for as long.
+const TIMEOUT_MAX: Duration = Duration::from_secs(120);
+/// Compressed bodies of at least this size are validated on the work pool. Decompressing this much takes about 0.1 ms.
+const CHECK_INLINE_BYTES: usize = 64 << 10;
 
 /// Takes batches for the partitions that this node leads.
 pub(crate) struct Writer {
@@ -75,6 +80,11 @@ pub(crate) struct Writer {
     pub queues: OnceLock<Weak<dyn LeaseAhead>>,
     /// The last minute since the epoch in which a misplaced key was logged.
     pub misplaced_minute: AtomicI64,
+}
+
+/// The limit on the content of a native record.
+pub(crate) fn max_record_bytes(topic: &TopicRoute) -> usize {
+    topic.resolved.max_batch_bytes.max(limits::RECORD_MAX_BYTES)
 }
 
 /// The rules that a Kafka batch may be exempt from.
@@ -199,7 +209,6 @@ impl Writer {
                 .dedup_window
                 .filter(|_| !request.has_copies || topic.config.dedup_window.is_some()),
             request.default_dedup_window,
-            self.has_level(flotilla_types::FeatureLevel::V0_4),
         );
         let placement = keys::KeyPlacement::required(topic, request.partition, &shard);
         let rules = Rules { hash_ids: dedup_window.is_some(), placement, ..self.rules(topic) };
@@ -254,7 +263,7 @@ impl Writer {
             message_ids,
             dedup_window_ms: dedup_window.map(|window| window.as_millis() as u64),
             joins: None,
-            max_timestamp: self.has_level(FeatureLevel::KAFKA).then_some(max_timestamp),
+            max_timestamp: Some(max_timestamp),
             any_sequence: relaxed.any_sequence,
         };
         if topic.kafka.has_append_time {
@@ -357,18 +366,11 @@ impl Writer {
             placement: None,
             hash_ids: false,
             require_keys: topic.resolved.cleanup.is_compacted(),
-            max_record_bytes: self.max_record_bytes(topic),
-            allow_large: self.has_level(FeatureLevel::V0_2),
-            allow_many_headers: self.has_level(FeatureLevel::V0_4),
+            max_record_bytes: max_record_bytes(topic),
+            allow_large: true,
             codec: topic.kafka.codec,
             clear_timestamps: topic.kafka.has_append_time,
         }
-    }
-
-    /// The limit on the content of a native record.
-    pub fn max_record_bytes(&self, topic: &TopicRoute) -> usize {
-        let raised = if self.has_level(FeatureLevel::V0_2) { topic.resolved.max_batch_bytes } else { 0 };
-        raised.max(limits::RECORD_MAX_BYTES)
     }
 
     /// Checks the keys and the values of a batch as its leader will, on any node.
@@ -411,13 +413,13 @@ impl Writer {
             || may_be_large
             || (is_kafka && rules.codec.is_some_and(|wanted| codec(&request.body) != Ok(wanted)));
         let is_expensive = bytes > limits::KAFKA_RECORD_MAX_BYTES
-            || (needs_codec && bytes >= self.config.check_inline_bytes.get())
+            || (needs_codec && bytes >= CHECK_INLINE_BYTES)
             || validator.as_ref().is_some_and(|validator| may_be_large || validator.compiles_schemas());
         if !is_expensive {
             match check::check(&request, Rules { allow_large: false, ..rules }, validator.take()) {
                 // A small batch that expands beyond the usual ratio. It has no validator.
                 Err(Error::Kafka(KafkaError::Expansion { .. } | KafkaError::RecordTooLarge { .. }))
-                    if may_be_large && rules.allow_large => {}
+                    if may_be_large => {}
                 checked => return Ok((request, checked?)),
             }
         }
@@ -437,7 +439,7 @@ impl Writer {
         self.pool.run_or(when_full, work).await.map_err(|full| Overloaded {
             what: "work pool",
             limit: full.0.to_string(),
-            retry_after: self.config.overloaded_retry,
+            retry_after: OVERLOADED_BACKOFF,
         })?
     }
 
@@ -449,7 +451,7 @@ impl Writer {
 
     pub fn effective_timeout(&self, requested: Duration) -> Duration {
         let timeout = if requested.is_zero() { self.config.produce_timeout } else { requested };
-        timeout.min(self.config.produce_timeout_max)
+        timeout.min(TIMEOUT_MAX)
     }
 
     fn note_answer(&self, answer: &Result<Answer, Error>, (records, bytes): (u32, usize)) {

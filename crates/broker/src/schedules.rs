@@ -28,7 +28,7 @@ use flotilla_types::Failure;
 use flotilla_types::error::Describe;
 use flotilla_types::schedule::{NAME_HEADER, ScheduleOptions, TIME_HEADER};
 use flotilla_types::text::abbreviate;
-use flotilla_types::{FeatureLevel, LogIndex, PartitionId, TimestampMs, TopicId, TopicName};
+use flotilla_types::{LogIndex, PartitionId, TimestampMs, TopicId, TopicName};
 use rule::Rule;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
@@ -40,7 +40,7 @@ const UPCOMING: usize = 3;
 
 /// The requests between nodes that this component handles.
 pub(crate) const HANDLERS: &[Handler<Scheduler>] =
-    &[Handler::of::<CreateSchedule>(), Handler::of::<PutSchedule>(), Handler::of::<ChangeSchedule>()];
+    &[Handler::of::<PutSchedule>(), Handler::of::<ChangeSchedule>()];
 
 /// What a schedule produces, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,21 +101,6 @@ pub enum ScheduleChange {
 }
 
 declare_request! {
-    /// Used below feature level 16. `spec` has a partition.
-    struct CreateSchedule { spec: ScheduleSpec, topic: TopicId, creator: String, request: u128 }
-    wire: Wire::new("CreateSchedule", "Done"),
-    leader: ControllerLeader = |_| ControllerLeader,
-    retry: |_| Retry::InDoubt,
-    handle: |request, scheduler: &Scheduler| -> Version {
-        let (core, CreateSchedule { spec, topic, creator, request }) = (&scheduler.core, request);
-        let next = Rule::parse(&spec.recurrence, ScheduleOptions::default())?.first(core.clock.wall());
-        let (name, definition) = (spec.name.clone(), Arc::new(definition(spec, topic, creator)));
-        core.client_command(Command::CreateSchedule { name, definition, next, request }).await?;
-        Ok(core.done())
-    }
-}
-
-declare_request! {
     /// `spec` has a partition.
     struct PutSchedule {
         spec: ScheduleSpec, topic: TopicId, creator: String, options: ScheduleOptions, request: u128, replaces: Option<u128>
@@ -168,7 +153,6 @@ impl Scheduler {
     /// The schedule that a declaration replaces, including every acknowledged change.
     pub async fn find_replaced(&self, name: &str) -> Result<Option<(ScheduleSpec, Schedule)>, Error> {
         self.core.freshen().await?;
-        self.core.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
         self.get(name)
     }
 

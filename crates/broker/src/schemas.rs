@@ -20,13 +20,14 @@ pub(crate) use update::DeleteVersions;
 pub(crate) use visibility::{Readers, Visibility};
 
 use crate::core::Core;
+use crate::core::admission::OVERLOADED_BACKOFF;
 use crate::core::control::{ControlComponent, Error};
 use crate::forward::{Handler, RequestError};
 use crate::routes::Routes;
 use cache::SchemaCache;
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{Failure, FeatureLevel, Reason};
+use flotilla_types::{Failure, Reason};
 use std::sync::Arc;
 use tokio::sync::{Mutex, Semaphore};
 
@@ -61,10 +62,9 @@ impl SchemaRegistry {
         }
     }
 
-    /// Routes that include every acknowledged change. Fails below the registry's feature level.
+    /// Routes that include every acknowledged change.
     async fn current_registry(&self) -> Result<Arc<Routes>, Error> {
         self.core.freshen().await?;
-        self.core.require_level(FeatureLevel::SCHEMAS).map_err(Error::remote)?;
         Ok(self.core.routes())
     }
 
@@ -98,10 +98,7 @@ impl SchemaRegistry {
             result
         };
         self.core.pool.run(work).await.map_err(|full| {
-            Error::remote(
-                Failure::new(Reason::Overloaded, full.to_string())
-                    .retry_after(self.core.config.overloaded_retry),
-            )
+            Error::remote(Failure::new(Reason::Overloaded, full.to_string()).retry_after(OVERLOADED_BACKOFF))
         })?
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::errors::{Code, Error};
 use flotilla_types::access::{Acl, AclOperations, Effect};
-use flotilla_types::{FeatureLevel, ResourceClass, ResourcePattern};
+use flotilla_types::{ResourceClass, ResourcePattern};
 use std::collections::BTreeMap;
 
 /// Codes that all of Kafka's enums share.
@@ -82,8 +82,8 @@ impl Binding {
         bindings
     }
 
-    /// The ACL to store in a cluster with this feature level.
-    pub fn to_acl(&self, level: FeatureLevel) -> Result<Acl, Error> {
+    /// The ACL to store.
+    pub fn to_acl(&self) -> Result<Acl, Error> {
         let Self { principal, operation, permission_type, .. } = self;
         let effect = match *permission_type {
             ALLOW => Effect::Allow,
@@ -101,15 +101,7 @@ impl Binding {
         }
         let acl = Acl { principal: name.to_owned(), resource: self.resource()?, effect, operations };
         acl.check().map_err(invalid)?;
-        let older = AclOperations::ALL.without(AclOperations::KAFKA).with_kafka_code(*operation);
-        match effect {
-            _ if level >= FeatureLevel::V0_3 => Ok(acl),
-            Effect::Allow if !older.is_empty() => Ok(acl.with(older)),
-            _ => Err(invalid(format!(
-                "DENY, CLUSTER_ACTION and TWO_PHASE_COMMIT require feature level {}, but the cluster has {level}; finish the upgrade",
-                FeatureLevel::V0_3
-            ))),
-        }
+        Ok(acl)
     }
 
     fn resource(&self) -> Result<ResourcePattern, Error> {

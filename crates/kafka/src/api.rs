@@ -66,7 +66,6 @@ use crate::call::{DynHandler, Handler};
 use crate::connection_error::ConnectionError;
 use crate::guard::Field;
 use bytes::Bytes;
-use flotilla_types::FeatureLevel;
 use kafka_protocol::messages::{self, ApiKey};
 use kafka_protocol::protocol::Decodable;
 use std::ops::RangeInclusive;
@@ -81,7 +80,6 @@ macro_rules! api {
             key: ApiKey::$key,
             name: stringify!($key),
             versions: $versions,
-            level: FeatureLevel::KAFKA,
             mode: Mode::$mode,
             layout: $module::LAYOUT,
             decode: $decode,
@@ -95,39 +93,30 @@ pub(crate) static APIS: &[Api] = &[
     api!(ListOffsets, 1..=7, Serial, ListOffsetsRequest, list_offsets),
     api!(Metadata, 0..=12, Serial, MetadataRequest, metadata),
     api!(FindCoordinator, 0..=6, Serial, FindCoordinatorRequest, find_coordinator),
-    api!(OffsetCommit, 2..=9, Serial, OffsetCommitRequest, offset_commit).since(FeatureLevel::KAFKA_GROUPS),
-    api!(OffsetFetch, 1..=9, Serial, OffsetFetchRequest, offset_fetch).since(FeatureLevel::KAFKA_GROUPS),
-    api!(JoinGroup, 0..=9, LongPoll, JoinGroupRequest, join_group).since(FeatureLevel::KAFKA_GROUPS),
-    api!(Heartbeat, 0..=4, Serial, HeartbeatRequest, heartbeat).since(FeatureLevel::KAFKA_GROUPS),
-    api!(LeaveGroup, 0..=5, Serial, LeaveGroupRequest, leave_group).since(FeatureLevel::KAFKA_GROUPS),
-    api!(SyncGroup, 0..=5, LongPoll, SyncGroupRequest, sync_group).since(FeatureLevel::KAFKA_GROUPS),
-    api!(ConsumerGroupHeartbeat, 0..=1, Serial, ConsumerGroupHeartbeatRequest, consumer_group_heartbeat)
-        .since(FeatureLevel::KAFKA_ASSIGNMENT),
-    api!(ConsumerGroupDescribe, 0..=1, Serial, ConsumerGroupDescribeRequest, consumer_group_describe)
-        .since(FeatureLevel::KAFKA_ASSIGNMENT),
-    api!(DescribeGroups, 0..=5, Serial, DescribeGroupsRequest, describe_groups)
-        .since(FeatureLevel::KAFKA_GROUPS),
-    api!(ListGroups, 0..=5, Serial, ListGroupsRequest, list_groups).since(FeatureLevel::KAFKA_GROUPS),
-    api!(DeleteGroups, 0..=2, Serial, DeleteGroupsRequest, delete_groups).since(FeatureLevel::KAFKA_GROUPS),
-    api!(OffsetDelete, 0..=0, Serial, OffsetDeleteRequest, offset_delete).since(FeatureLevel::KAFKA_GROUPS),
+    api!(OffsetCommit, 2..=9, Serial, OffsetCommitRequest, offset_commit),
+    api!(OffsetFetch, 1..=9, Serial, OffsetFetchRequest, offset_fetch),
+    api!(JoinGroup, 0..=9, LongPoll, JoinGroupRequest, join_group),
+    api!(Heartbeat, 0..=4, Serial, HeartbeatRequest, heartbeat),
+    api!(LeaveGroup, 0..=5, Serial, LeaveGroupRequest, leave_group),
+    api!(SyncGroup, 0..=5, LongPoll, SyncGroupRequest, sync_group),
+    api!(ConsumerGroupHeartbeat, 0..=1, Serial, ConsumerGroupHeartbeatRequest, consumer_group_heartbeat),
+    api!(ConsumerGroupDescribe, 0..=1, Serial, ConsumerGroupDescribeRequest, consumer_group_describe),
+    api!(DescribeGroups, 0..=5, Serial, DescribeGroupsRequest, describe_groups),
+    api!(ListGroups, 0..=5, Serial, ListGroupsRequest, list_groups),
+    api!(DeleteGroups, 0..=2, Serial, DeleteGroupsRequest, delete_groups),
+    api!(OffsetDelete, 0..=0, Serial, OffsetDeleteRequest, offset_delete),
     api!(ApiVersions, 0..=4, Serial, ApiVersionsRequest, api_versions),
     api!(SaslHandshake, 0..=1, Serial, SaslHandshakeRequest, sasl_handshake),
     api!(SaslAuthenticate, 0..=2, Serial, SaslAuthenticateRequest, sasl_authenticate),
     api!(InitProducerId, 0..=4, Serial, InitProducerIdRequest, init_producer_id),
     api!(OffsetForLeaderEpoch, 2..=4, Serial, OffsetForLeaderEpochRequest, offset_for_leader_epoch),
-    api!(AddPartitionsToTxn, 0..=3, Serial, AddPartitionsToTxnRequest, add_partitions_to_txn)
-        .since(FeatureLevel::KAFKA_TRANSACTIONS),
-    api!(AddOffsetsToTxn, 0..=3, Serial, AddOffsetsToTxnRequest, add_offsets_to_txn)
-        .since(FeatureLevel::KAFKA_TRANSACTIONS),
-    api!(EndTxn, 0..=3, Serial, EndTxnRequest, end_txn).since(FeatureLevel::KAFKA_TRANSACTIONS),
-    api!(TxnOffsetCommit, 0..=3, Serial, TxnOffsetCommitRequest, txn_offset_commit)
-        .since(FeatureLevel::KAFKA_TRANSACTIONS),
-    api!(DescribeProducers, 0..=0, Serial, DescribeProducersRequest, describe_producers)
-        .since(FeatureLevel::KAFKA_TRANSACTIONS),
-    api!(DescribeTransactions, 0..=0, Serial, DescribeTransactionsRequest, describe_transactions)
-        .since(FeatureLevel::KAFKA_TRANSACTIONS),
-    api!(ListTransactions, 0..=1, Serial, ListTransactionsRequest, list_transactions)
-        .since(FeatureLevel::KAFKA_TRANSACTIONS),
+    api!(AddPartitionsToTxn, 0..=3, Serial, AddPartitionsToTxnRequest, add_partitions_to_txn),
+    api!(AddOffsetsToTxn, 0..=3, Serial, AddOffsetsToTxnRequest, add_offsets_to_txn),
+    api!(EndTxn, 0..=3, Serial, EndTxnRequest, end_txn),
+    api!(TxnOffsetCommit, 0..=3, Serial, TxnOffsetCommitRequest, txn_offset_commit),
+    api!(DescribeProducers, 0..=0, Serial, DescribeProducersRequest, describe_producers),
+    api!(DescribeTransactions, 0..=0, Serial, DescribeTransactionsRequest, describe_transactions),
+    api!(ListTransactions, 0..=1, Serial, ListTransactionsRequest, list_transactions),
     api!(CreateTopics, 2..=7, Serial, CreateTopicsRequest, create_topics),
     api!(DeleteTopics, 1..=6, Serial, DeleteTopicsRequest, delete_topics),
     api!(DeleteRecords, 0..=2, Serial, DeleteRecordsRequest, delete_records),
@@ -136,8 +125,7 @@ pub(crate) static APIS: &[Api] = &[
     api!(CreatePartitions, 0..=3, Serial, CreatePartitionsRequest, create_partitions),
     api!(IncrementalAlterConfigs, 0..=1, Serial, IncrementalAlterConfigsRequest, incremental_alter_configs),
     api!(DescribeCluster, 0..=1, Serial, DescribeClusterRequest, describe_cluster),
-    api!(AlterClientQuotas, 0..=1, Serial, AlterClientQuotasRequest, alter_client_quotas)
-        .since(FeatureLevel::V0_2),
+    api!(AlterClientQuotas, 0..=1, Serial, AlterClientQuotasRequest, alter_client_quotas),
     api!(
         AlterPartitionReassignments,
         0..=1,
@@ -151,13 +139,11 @@ pub(crate) static APIS: &[Api] = &[
         Serial,
         AlterUserScramCredentialsRequest,
         alter_user_scram_credentials
-    )
-    .since(FeatureLevel::V0_2),
-    api!(CreateAcls, 1..=3, Serial, CreateAclsRequest, create_acls).since(FeatureLevel::V0_2),
-    api!(DeleteAcls, 1..=3, Serial, DeleteAclsRequest, delete_acls).since(FeatureLevel::V0_2),
-    api!(DescribeAcls, 1..=3, Serial, DescribeAclsRequest, describe_acls).since(FeatureLevel::V0_2),
-    api!(DescribeClientQuotas, 0..=1, Serial, DescribeClientQuotasRequest, describe_client_quotas)
-        .since(FeatureLevel::V0_2),
+    ),
+    api!(CreateAcls, 1..=3, Serial, CreateAclsRequest, create_acls),
+    api!(DeleteAcls, 1..=3, Serial, DeleteAclsRequest, delete_acls),
+    api!(DescribeAcls, 1..=3, Serial, DescribeAclsRequest, describe_acls),
+    api!(DescribeClientQuotas, 0..=1, Serial, DescribeClientQuotasRequest, describe_client_quotas),
     api!(DescribeLogDirs, 1..=4, Serial, DescribeLogDirsRequest, describe_log_dirs),
     api!(DescribeQuorum, 0..=2, Serial, DescribeQuorumRequest, describe_quorum),
     api!(
@@ -166,8 +152,7 @@ pub(crate) static APIS: &[Api] = &[
         Serial,
         DescribeUserScramCredentialsRequest,
         describe_user_scram_credentials
-    )
-    .since(FeatureLevel::V0_2),
+    ),
     api!(ElectLeaders, 0..=2, Serial, ElectLeadersRequest, elect_leaders),
     api!(
         ListPartitionReassignments,
@@ -176,14 +161,13 @@ pub(crate) static APIS: &[Api] = &[
         ListPartitionReassignmentsRequest,
         list_partition_reassignments
     ),
-    api!(ShareGroupHeartbeat, 1..=1, Serial, ShareGroupHeartbeatRequest, share_group_heartbeat).since(FeatureLevel::V0_2),
-    api!(ShareGroupDescribe, 1..=1, Serial, ShareGroupDescribeRequest, share_group_describe).since(FeatureLevel::V0_2),
-    api!(ShareFetch, 1..=2, LongPoll, share_fetch with share_fetch::decode).since(FeatureLevel::V0_2),
-    api!(ShareAcknowledge, 1..=2, Serial, share_acknowledge with share_acknowledge::decode).since(FeatureLevel::V0_2),
-    api!(DescribeShareGroupOffsets, 0..=1, Serial, describe_share_group_offsets with describe_share_group_offsets::decode)
-        .since(FeatureLevel::V0_2),
-    api!(AlterShareGroupOffsets, 0..=0, Serial, AlterShareGroupOffsetsRequest, alter_share_group_offsets).since(FeatureLevel::V0_2),
-    api!(DeleteShareGroupOffsets, 0..=0, Serial, DeleteShareGroupOffsetsRequest, delete_share_group_offsets).since(FeatureLevel::V0_2),
+    api!(ShareGroupHeartbeat, 1..=1, Serial, ShareGroupHeartbeatRequest, share_group_heartbeat),
+    api!(ShareGroupDescribe, 1..=1, Serial, ShareGroupDescribeRequest, share_group_describe),
+    api!(ShareFetch, 1..=2, LongPoll, share_fetch with share_fetch::decode),
+    api!(ShareAcknowledge, 1..=2, Serial, share_acknowledge with share_acknowledge::decode),
+    api!(DescribeShareGroupOffsets, 0..=1, Serial, describe_share_group_offsets with describe_share_group_offsets::decode),
+    api!(AlterShareGroupOffsets, 0..=0, Serial, AlterShareGroupOffsetsRequest, alter_share_group_offsets),
+    api!(DeleteShareGroupOffsets, 0..=0, Serial, DeleteShareGroupOffsetsRequest, delete_share_group_offsets),
 ];
 
 /// A supported API.
@@ -191,8 +175,6 @@ pub(crate) struct Api {
     pub key: ApiKey,
     pub name: &'static str,
     pub versions: RangeInclusive<i16>,
-    /// The feature level from which the API is advertised and served.
-    pub level: FeatureLevel,
     pub mode: Mode,
     pub layout: &'static [Field],
     pub decode: fn(&mut Bytes, i16) -> Decoded,
@@ -212,10 +194,6 @@ pub(crate) enum Mode {
 pub(crate) type Decoded = Result<Box<dyn DynHandler>, ConnectionError>;
 
 impl Api {
-    const fn since(self, level: FeatureLevel) -> Self {
-        Self { level, ..self }
-    }
-
     pub fn is_sasl(&self) -> bool {
         matches!(self.key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
     }

@@ -15,7 +15,6 @@ use crate::call::Call;
 use crate::errors::{Code, Error};
 use flotilla_broker::TopicEdit;
 use flotilla_broker::routes::TopicRoute;
-use flotilla_types::FeatureLevel;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::HashSet;
 use topic::Change;
@@ -52,7 +51,7 @@ impl<'a> Alteration<'a> {
         let routes = call.service.broker.routes();
         let edit = |current: &TopicRoute| {
             let edit = topic::edit(&current.config, &current.labels, &parsed, &routes.topic_defaults)?;
-            check_level(call, TopicEdit { replaces_all: !self.is_incremental, ..edit })
+            Ok(TopicEdit { replaces_all: !self.is_incremental, ..edit })
         };
         let edited = call.service.broker.edit_topic(changes.start()?, &name, self.validate_only, &edit).await;
         edited.map_err(|error| admin::error(&error, Code::InvalidConfig))?;
@@ -101,24 +100,6 @@ pub(crate) async fn alter<'a>(
     }
     changes.finish().await;
     statuses
-}
-
-/// Rejects labels whose effect older nodes would ignore.
-pub(crate) fn check_level(call: &Call<'_>, edit: TopicEdit) -> Result<TopicEdit, String> {
-    let values = [
-        ("message.timestamp.type", "LogAppendTime"),
-        ("cleanup.policy", ""),
-        (table::REMOTE_STORAGE, "true"),
-    ];
-    let is_set = |(name, value): &(&str, &str)| {
-        edit.labels.get(&format!("kafka.{name}")).is_some_and(|set| set == value)
-    };
-    match values.into_iter().find(is_set).filter(|_| !call.service.broker.has_level(FeatureLevel::V0_2)) {
-        Some((name, value)) => Err(format!(
-            "{name}={value} requires feature level 15; upgrade all nodes, then run `flotilla cluster upgrade finalize`"
-        )),
-        None => Ok(edit),
-    }
 }
 
 pub(crate) fn unsupported_resource(resource_type: i8) -> Error {

@@ -222,7 +222,7 @@ impl<'a> Connection<'a> {
         frame: Bytes,
         mut reservation: Reservation,
     ) -> Result<InFlight<'a>, ConnectionError> {
-        let Service { broker, clock, tracer, .. } = self.service;
+        let Service { clock, tracer, .. } = self.service;
         let (received, frame_bytes) = (clock.monotonic(), frame.len());
         let (header, handler) = if self.authentication.expects_raw() {
             request::raw_sasl(frame)
@@ -231,9 +231,6 @@ impl<'a> Connection<'a> {
         };
         let mut context = self.authentication.admit(header.api).await?;
         context.client_id = Some(Arc::clone(&header.client_id));
-        if !broker.has_level(header.api.level) {
-            return Err(ConnectionError::LevelTooLow { api: header.api.name, level: header.api.level.get() });
-        }
         let is_pipelined = header.api.mode == Mode::Pipelined;
         let slots = if is_pipelined { 1 } else { IN_FLIGHT_MAX as u32 };
         let (slot, progress) = (self.slots.acquire_many(slots), AtomicUsize::new(0));

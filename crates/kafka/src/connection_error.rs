@@ -63,16 +63,6 @@ pub enum ConnectionError {
     /// A request without a response failed. Clients refresh their metadata when the connection closes.
     #[error("produce request with acks=0 failed: {0}")]
     Unacknowledged(String),
-    /// The API is not advertised at the cluster's feature level.
-    #[error(
-        "{api} requires feature level {level}; upgrade all nodes, then run `flotilla cluster upgrade finalize`"
-    )]
-    LevelTooLow {
-        /// The name of the API.
-        api: &'static str,
-        /// The level that it requires.
-        level: u32,
-    },
     /// A transaction request may be a delayed copy of one that the client has repeated on another connection.
     #[error("transaction request was not applied, because it may have been retried on a newer connection")]
     Superseded,
@@ -92,7 +82,7 @@ impl ConnectionError {
             Self::WrongProtocol { .. } => "wrong_protocol",
             Self::TooLarge { .. } => "too_large",
             Self::Malformed(_) => "malformed",
-            Self::Unsupported { .. } | Self::LevelTooLow { .. } => "unsupported",
+            Self::Unsupported { .. } => "unsupported",
             Self::TimedOut(..) | Self::TooSlow(_) => "timeout",
             Self::Unauthenticated
             | Self::LoginRequired(_)

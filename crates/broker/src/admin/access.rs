@@ -15,12 +15,10 @@ use crate::core::control::{ControllerLeader, read_state};
 use crate::core::{AccessPage, page_size};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Access, Command, TOKENS_MAX, Token};
-use flotilla_types::access::{AclChanges, Effect, KafkaOperations};
+use flotilla_types::access::{AclChanges, Effect};
 use flotilla_types::quota::QuotaChange;
 use flotilla_types::scram::{Credential, Mechanism};
-use flotilla_types::{
-    FeatureLevel, LogIndex, NodeId, Operations, Quota, ResourcePattern, TimestampMs, TokenHash, TokenId,
-};
+use flotilla_types::{FeatureLevel, LogIndex, NodeId, Operations, Quota, TimestampMs, TokenHash, TokenId};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -64,42 +62,14 @@ pub struct ListAccess {
 /// A change on its way to the controller's leader, whose clock counts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Change {
-    CreateToken {
-        new: NewToken,
-        principal: String,
-    },
-    RotateToken {
-        new: NewToken,
-        old: TokenId,
-        overlap: Duration,
-    },
-    RevokeToken {
-        id: TokenId,
-    },
+    CreateToken { new: NewToken, principal: String },
+    RotateToken { new: NewToken, old: TokenId, overlap: Duration },
+    RevokeToken { id: TokenId },
     Grant(Rule),
-    Revoke(Rule),
     Acls(AclChanges),
     Quota(QuotaChange),
-    SetQuota {
-        principal: String,
-        quota: Quota,
-    },
-    AlterQuota {
-        principal: String,
-        produce_bytes: Option<u64>,
-        fetch_bytes: Option<u64>,
-    },
-    SetPassword {
-        principal: String,
-        mechanism: Mechanism,
-        credential: Option<Credential>,
-    },
-    KafkaRule {
-        principal: String,
-        resource: ResourcePattern,
-        granted: KafkaOperations,
-        revoked: KafkaOperations,
-    },
+    SetQuota { principal: String, quota: Quota },
+    SetPassword { principal: String, mechanism: Mechanism, credential: Option<Credential> },
 }
 
 /// How things are after a change.
@@ -197,9 +167,6 @@ impl Admin {
 
     /// Has the controller make a change, and waits until the nodes know of it. Those that cannot be told are answered.
     async fn change_access(&self, change: Change) -> Result<(Changed, Vec<NodeId>), Error> {
-        if matches!(change, Change::AlterQuota { .. } | Change::SetPassword { .. }) {
-            self.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
-        }
         let changed = self.counted(self.call(change).await)?;
         let unreached = self.spread_access(changed.version).await;
         Ok((changed, unreached))
@@ -258,24 +225,13 @@ impl Admin {
                 Command::Grant { principal, resource, operations }
             }
             Change::Acls(changes) => Command::ChangeAcls(changes),
-            Change::Revoke(Rule { principal, resource, operations }) => {
-                Command::Revoke { principal, resource, operations }
-            }
             Change::Quota(change) => Command::ChangeQuota(change),
             Change::SetQuota { principal, quota } => Command::SetQuota { principal, quota },
-            Change::AlterQuota { principal, produce_bytes, fetch_bytes } => {
-                Command::AlterQuota { principal, produce_bytes, fetch_bytes }
-            }
-            Change::SetPassword { principal, mechanism, credential: Some(credential) }
-                if self.routes().level >= FeatureLevel::V0_3 =>
-            {
+            Change::SetPassword { principal, mechanism, credential: Some(credential) } => {
                 Command::PutPassword { principal, mechanism, credential }
             }
-            Change::SetPassword { principal, mechanism, credential } => {
-                Command::SetPassword { principal, mechanism, credential }
-            }
-            Change::KafkaRule { principal, resource, granted, revoked } => {
-                Command::ChangeKafkaRule { principal, resource, granted, revoked }
+            Change::SetPassword { principal, mechanism, credential: None } => {
+                Command::SetPassword { principal, mechanism, credential: None }
             }
         };
         self.command(command).await?;

@@ -1,4 +1,4 @@
-//! Requests that name the nodes of new partitions. They are separate because an older leader would ignore a new field.
+//! Requests that name the nodes of new partitions.
 
 use super::Admin;
 use super::controller::{Constraint, CreateTopicRequest, TopicResponse, UpdateTopicRequest};

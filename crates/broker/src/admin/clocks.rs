@@ -4,7 +4,7 @@ use super::Admin;
 use crate::core::clock::{ClockState, Reading, Sample, agreed, best_guess};
 use crate::forward::{Wire, declare_request};
 use flotilla_raft::Host;
-use flotilla_types::{FeatureLevel, NodeId, ShardId};
+use flotilla_types::{NodeId, ShardId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// If a majority is connected but does not respond for this long, the node starts with an unverified time.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Reads a node's clocks. Sent at any cluster level, but only to a node that supports level 2.
+/// Reads a node's clocks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ReadClock;
 
@@ -58,11 +58,9 @@ impl Admin {
 
     async fn compare_clocks(&self, host: &Host, peers: &[NodeId], is_overdue: bool) {
         let clock = &self.cluster_clock;
-        // Older builds do not report their clocks, so they have no vote.
-        let old = peers.iter().filter(|node| host.support(**node).lacks(FeatureLevel::RETENTION)).count();
-        let voters = 1 + peers.len() - old;
+        let voters = 1 + peers.len();
         let mut requests = FuturesUnordered::new();
-        for node in peers.iter().filter(|node| host.support(**node).supports(FeatureLevel::RETENTION)) {
+        for node in peers.iter().filter(|node| host.support(**node).online) {
             requests.push(self.sample_clock(*node));
         }
         let mut samples = vec![clock.sample(clock.reading(), self.clock.monotonic())];
@@ -75,7 +73,7 @@ impl Admin {
             let Some(sample) = requests.next().await else { break };
             samples.extend(sample);
         }
-        let has_majority = (samples.len() + old) * 2 > peers.len() + 1;
+        let has_majority = samples.len() * 2 > voters;
         // A verified anchor stays as it is: the own sample is a system clock that is merely close to it.
         if has_agreed || clock.verified().is_some() || !(has_majority || is_overdue) {
             return;

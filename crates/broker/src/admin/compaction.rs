@@ -34,7 +34,7 @@ pub(super) fn check_update(
     check_retention(after, |setting| update.lists(setting.path) || before.get(setting) != after.get(setting))
 }
 
-/// The label in which the Kafka listener stores a setting, in milliseconds. Labels are available at every feature level.
+/// The label in which the Kafka listener stores a setting, in milliseconds.
 pub(super) fn kafka_label(setting: &Setting) -> Option<&'static str> {
     match setting.name {
         "tombstone_retention" => Some("kafka.delete.retention.ms"),

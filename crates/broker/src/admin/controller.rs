@@ -327,12 +327,14 @@ impl Admin {
             self.membership.start_moves(moves).await?;
             if after > before {
                 let (topic, from, now) = (current.id, before, self.clock.wall());
-                let command = if self.has_level(FeatureLevel::V0_4) {
-                    Command::GrowTopic { topic, from, placement, now, until: now + EARLIER_COUNT_MS }
-                } else {
-                    Command::AddPartitions { topic, from, placement }
-                };
-                self.command(command).await?;
+                self.command(Command::GrowTopic {
+                    topic,
+                    from,
+                    placement,
+                    now,
+                    until: now + EARLIER_COUNT_MS,
+                })
+                .await?;
             }
         }
         let topic = Topic {

@@ -4,10 +4,9 @@ use super::{Admin, Error};
 use crate::consent::Basis;
 use crate::context::Context;
 use crate::core::control::{ControllerLeader, Version};
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::routes::DEFAULT_PREFIX;
 use flotilla_machine::controller::Command;
-use flotilla_types::FeatureLevel;
 use std::collections::BTreeMap;
 
 declare_request! {
@@ -36,7 +35,6 @@ impl Admin {
         labels: BTreeMap<String, Option<String>>,
         validate_only: bool,
     ) -> Result<(), Error> {
-        self.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
         if !validate_only {
             self.call(SetTopicDefaults { labels: labels.clone(), bases: context.consent.bases() }).await?;
             tracing::info!(?labels, client = %context.client, "topic defaults changed");

@@ -8,15 +8,14 @@ use crate::core::control::{ControllerLeader, find_topic};
 use crate::forward::{Retry, Wire, declare_request};
 use crate::routes::TopicRoute;
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, Reason, TopicName};
+use flotilla_types::{Reason, TopicName};
 use std::collections::BTreeMap;
 
 /// Each conflict means that another update succeeded, so this many concurrent edits all complete.
 const ATTEMPTS_MAX: usize = 64;
 
 declare_request! {
-    /// Applies `update` if the topic still has `labels`. It is a separate request because an older leader would ignore a
-    /// new field.
+    /// Applies `update` if the topic still has `labels`.
     struct UpdateTopicIf { update: UpdateTopicRequest, labels: BTreeMap<String, String> }
     wire: Wire::new("UpdateTopicIf", "Topic"),
     leader: ControllerLeader = |_| ControllerLeader,
@@ -70,7 +69,7 @@ impl Admin {
         constraint: Option<Constraint<'_>>,
     ) -> Result<Topic, Error> {
         validate::update(self, &update.with_all_labels(&BTreeMap::new()))?;
-        let is_conditional = constraint.is_none() && self.has_level(FeatureLevel::V0_2);
+        let is_conditional = constraint.is_none();
         let mut attempts = 0;
         loop {
             attempts += 1;

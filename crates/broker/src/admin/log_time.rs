@@ -4,9 +4,9 @@
 
 use super::{Admin, Error};
 use crate::context::Context;
-use crate::forward::{RequestError, Wire, declare_request};
+use crate::forward::{Wire, declare_request};
 use flotilla_machine::Command;
-use flotilla_types::{FeatureLevel, NodeId, ShardId, TimestampMs};
+use flotilla_types::{NodeId, ShardId, TimestampMs};
 use futures::future::join_all;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub struct LogTimeReset {
 }
 
 declare_request! {
-    /// Resets the log time of the shards that a node leads. Requires level 2.
+    /// Resets the log time of the shards that a node leads.
     struct ResetLogTime { validate_only: bool }
     wire: Wire::new("ResetLogTime", "LogsAhead"),
     handle: |request, admin: &Admin| -> Vec<(ShardId, i64)> {
@@ -44,7 +44,6 @@ impl Admin {
 
     async fn reset_all(&self, validate_only: bool) -> Result<LogTimeReset, Error> {
         self.freshen().await?;
-        self.require_level(FeatureLevel::RETENTION).map_err(Error::remote)?;
         let routes = self.routes();
         let (online, missing_nodes): (Vec<NodeId>, _) =
             routes.nodes.keys().partition(|node| self.is_online(**node));

@@ -6,7 +6,7 @@ use crate::core::control::check_labels;
 use crate::forward::RequestError;
 use crate::placement::Nodes;
 use flotilla_types::topic::{Entry, TopicSettings, Value, required_level};
-use flotilla_types::{FeatureLevel, NodeId, limits, name};
+use flotilla_types::{NodeId, limits, name};
 
 pub(crate) fn create(core: &Core, create: &CreateTopic) -> Result<(), Error> {
     if name::KAFKA_INTERNAL_TOPICS.contains(&create.name.as_str()) {
@@ -26,12 +26,11 @@ pub(crate) fn create(core: &Core, create: &CreateTopic) -> Result<(), Error> {
 /// infinity as null, which the leader would apply as a reset.
 pub(crate) fn update(core: &Core, update: &UpdateTopic) -> Result<(), Error> {
     mask::check(&update.fields)?;
-    if let Some(factor) = update.new_replication_factor() {
-        if !(1..=limits::REPLICATION_MAX).contains(&factor) {
-            let expected = format!("expected 1 to {}", limits::REPLICATION_MAX);
-            return Err(Error::invalid("replication_factor", factor, expected));
-        }
-        core.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
+    if let Some(factor) = update.new_replication_factor()
+        && !(1..=limits::REPLICATION_MAX).contains(&factor)
+    {
+        let expected = format!("expected 1 to {}", limits::REPLICATION_MAX);
+        return Err(Error::invalid("replication_factor", factor, expected));
     }
     settings(core, &update.selected_settings())
 }
@@ -49,18 +48,12 @@ fn settings(core: &Core, config: &TopicSettings) -> Result<(), Error> {
         }
     }
     config.check()?;
-    if config.max_batch_bytes.is_some_and(|bytes| bytes as usize > limits::BATCH_MAX_BYTES) {
-        core.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
-    }
     level(core, &entries)
 }
 
 /// Rejects settings above the cluster's feature level, which a leader with an older build would silently ignore.
 pub(super) fn level(core: &Core, entries: &[Entry]) -> Result<(), Error> {
-    match required_level(entries) {
-        FeatureLevel::BASE => Ok(()),
-        required => core.require_level(required).map_err(Error::remote),
-    }
+    core.require_level(required_level(entries)).map_err(Error::remote)
 }
 
 pub(crate) fn partition_count(count: u32) -> Result<(), Error> {

@@ -1,9 +1,8 @@
 //! The wire form of topic settings.
 
-/// For `#[serde(with = ...)]` on a topic's settings: a JSON object with one field per setting, and a second one for
-/// a retention. Nodes ignore unknown fields, so senders check the feature level first (`validate::level`).
+/// For `#[serde(with = ...)]` on a topic's settings: a JSON object with one field per setting that is set, and a second
+/// one for a retention. Nodes ignore unknown fields, so senders check the feature level first (`validate::level`).
 pub(super) mod config {
-    use flotilla_types::FeatureLevel;
     use flotilla_types::topic::{Entry, Kind, Retention, SETTINGS, Setting, TopicSettings, Value};
     use serde::{Deserialize, Deserializer, Serializer};
     use serde_json::{Map, Value as Json};
@@ -25,8 +24,8 @@ pub(super) mod config {
         let mut fields = Vec::new();
         for &(setting, value) in entries {
             let json = match value {
-                None if setting.level > FeatureLevel::BASE => continue,
-                None | Some(Value::Retention(Retention::Unlimited)) => Json::Null,
+                None => continue,
+                Some(Value::Retention(Retention::Unlimited)) => Json::Null,
                 Some(Value::Retention(Retention::For(time)) | Value::Duration(time)) => {
                     Json::from(time.as_millis() as u64)
                 }
@@ -133,12 +132,11 @@ mod tests {
             ..TopicSettings::default()
         });
         let json = serde_json::to_string(&sent).unwrap();
-        let released = concat!(
-            r#"{"retention_ms":null,"retention_unlimited":true,"retention_bytes":null,"max_batch_bytes":null,"#,
-            r#""dedup_window_ms":60000,"trace_sample_ratio":null}"#
-        );
-        assert_eq!(json, released);
-        assert_eq!(serde_json::from_str::<Wire>(&json).unwrap(), sent);
+        assert_eq!(json, r#"{"retention_ms":null,"retention_unlimited":true,"dedup_window_ms":60000}"#);
+        let with_nulls = json.replace('}', r#","retention_bytes":null,"trace_sample_ratio":null}"#);
+        for json in [json, with_nulls] {
+            assert_eq!(serde_json::from_str::<Wire>(&json).unwrap(), sent);
+        }
     }
 
     #[test]

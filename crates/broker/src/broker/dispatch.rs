@@ -1,6 +1,6 @@
 //! Handles the requests that other nodes forward.
 
-use super::{Broker, events, relay};
+use super::{Broker, events};
 use crate::compaction::{self, chunks};
 use crate::context::{Traced, traced};
 use crate::core::control;
@@ -80,7 +80,6 @@ impl Broker {
             .or_else(|| message.route(browse::HANDLERS, &*self.browser))
             .or_else(|| message.route(gateway::HANDLERS, &*self.gateway))
             .or_else(|| message.route(events::HANDLERS, self))
-            .or_else(|| message.route(relay::HANDLERS, self))
             .ok_or_else(|| format!("unknown request {:.80}", message.name.to_string()))?;
         Ok((message.name, decoded?))
     }

@@ -137,9 +137,6 @@ fn leader_failure(node: NodeId, error: &Error) -> Failure {
         _ if matches!(error, Error::Unavailable(_)) => {
             Failure::new(Reason::LeaderNotAvailable, format!("node {node} is unreachable"))
         }
-        _ if error.needs_upgrade() => {
-            Failure::new(Reason::UnsupportedVersion, format!("node {node} needs an upgrade"))
-        }
         failure if failure.outcome_unknown => timed_out(node),
         failure => failure,
     }

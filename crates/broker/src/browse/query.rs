@@ -168,7 +168,7 @@ pub struct Extent {
     pub selected: Range<Offset>,
     /// Exceeds the visible offsets while an open transaction hides records.
     pub high_watermark: Offset,
-    /// Compaction may have removed records below this offset. Older nodes do not report it.
+    /// Compaction may have removed records below this offset.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub compacted_to: Offset,
     /// Whether the query specified an offset that has been deleted.

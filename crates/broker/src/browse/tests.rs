@@ -2,14 +2,13 @@
 
 use super::*;
 use crate::admin::{CreateTopic, Trim};
-use crate::forward::wire::encode_failure;
 use crate::testing::{Cluster, Node, Script, batch, batch_of, body, config, context, create};
 use crate::transactions::{Holder, InitProducer};
 use crate::{Broker, produce, testing};
 use flotilla_types::position::Point;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
-    Clock, Compression, Failure, NodeId, Offset, PartitionId, ProducerStamp, Reason, Sequence, TopicName,
+    Clock, Compression, NodeId, Offset, PartitionId, ProducerStamp, Reason, Sequence, TopicName,
     TransactionalId,
 };
 use std::time::Duration;
@@ -232,21 +231,16 @@ async fn a_cursor_survives_the_loss_of_a_leader() {
 async fn unavailable_partitions_are_named_and_the_others_returned() {
     let mut cluster = start(3, 1).await;
     fill(&cluster, 3, 12).await;
-    let unknown = Failure::new(Reason::InvalidArgument, "forwarded call cannot be read: unknown request");
-    for (reply, cause) in
-        [(None, "did not respond within 3s"), (Some(Ok(encode_failure(&unknown))), "needs an upgrade")]
-    {
-        let script = Script { from: VIEWER, name: "Browse".to_owned(), replies: vec![reply], attempts: 0 };
-        cluster.replace_script(Some(script));
-        let page = cluster.broker(VIEWER).browse(&context(), &query(3, 100)).await.unwrap();
-        assert_eq!((page.records.len(), page.unavailable.len()), (10, 2));
-        assert!(
-            page.unavailable.iter().all(|missing| missing.failure.message.ends_with(cause)),
-            "{:?}",
-            page.unavailable
-        );
-        assert_eq!(cluster.replace_script(None).unwrap().attempts, 2);
-    }
+    let script = Script { from: VIEWER, name: "Browse".to_owned(), replies: vec![None], attempts: 0 };
+    cluster.replace_script(Some(script));
+    let page = cluster.broker(VIEWER).browse(&context(), &query(3, 100)).await.unwrap();
+    assert_eq!((page.records.len(), page.unavailable.len()), (10, 2));
+    assert!(
+        page.unavailable.iter().all(|missing| missing.failure.message.ends_with("did not respond within 3s")),
+        "{:?}",
+        page.unavailable
+    );
+    assert_eq!(cluster.replace_script(None).unwrap().attempts, 2);
     let lost = (0..3).find(|partition| leader(&cluster, *partition) == OTHER).unwrap();
     cluster.kill(OTHER);
     let page = cluster.broker(VIEWER).browse(&context(), &query(3, 100)).await.unwrap();

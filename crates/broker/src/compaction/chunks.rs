@@ -27,7 +27,7 @@ use crate::core::pool::WhenFull;
 use crate::forward::Handler;
 use flotilla_raft::Shard;
 use flotilla_store::{ChunkError, Chunks};
-use flotilla_types::{FeatureLevel, ShardId};
+use flotilla_types::ShardId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,16 +105,14 @@ impl ChunkReplicator {
     async fn run_sweeps(&self) {
         let Ok(serving) = self.core.serving() else { return };
         let notices = &self.core.notices.chunks;
-        if self.core.has_level(FeatureLevel::COMPACTION) {
-            // A restart may have interrupted a partition's first pass, which leaves files without a list.
-            let mut shards: Vec<ShardId> = serving.host.shards().iter().map(|shard| shard.id()).collect();
-            let found = with_files(&self.core, move |files| {
-                shards.retain(|shard| files.list(*shard).is_ok_and(|ids| !ids.is_empty()));
-                Ok(shards)
-            });
-            for shard in found.await.unwrap_or_default() {
-                notices.notify(shard, Change::Files);
-            }
+        // A restart may have interrupted a partition's first pass, which leaves files without a list.
+        let mut shards: Vec<ShardId> = serving.host.shards().iter().map(|shard| shard.id()).collect();
+        let found = with_files(&self.core, move |files| {
+            shards.retain(|shard| files.list(*shard).is_ok_and(|ids| !ids.is_empty()));
+            Ok(shards)
+        });
+        for shard in found.await.unwrap_or_default() {
+            notices.notify(shard, Change::Files);
         }
         loop {
             for shard in serving.host.shards() {

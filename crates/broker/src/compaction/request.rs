@@ -9,7 +9,7 @@ use super::routing::Target;
 use crate::core::control::{Error, find_topic};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, FeatureLevel, Offset, PartitionId, TopicId, TopicName};
+use flotilla_types::{Failure, Offset, PartitionId, TopicId, TopicName};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -71,7 +71,7 @@ declare_request! {
 impl Compactor {
     /// Requests the compaction of every partition, or with a page token, waits briefly for that request.
     pub(crate) async fn compact(&self, topic: &TopicName, page_token: &str) -> Result<CompactionPage, Error> {
-        self.core.require_level(FeatureLevel::COMPACTION).map_err(Error::remote)?;
+        self.core.serving().map_err(Error::quarantined)?;
         if page_token.is_empty() {
             self.core.freshen().await?;
         }

@@ -13,8 +13,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct TransactionsConfig {
-    /// The longest transaction timeout that a producer may request, from 1m to 1d. More than 15m requires feature level
-    /// 15.
+    /// The longest transaction timeout that a producer may request, from 1m to 1d.
     #[setting(default = "15m")]
     #[serde(with = "flotilla_types::duration")]
     pub timeout_max: Duration,

@@ -26,6 +26,8 @@ const SMALL_BYTES: usize = 16 << 10;
 const SMALL_DIVISOR: u64 = 64;
 /// From this many sets of voters, the windows without batches are dropped.
 const WINDOWS_MAX: usize = 4096;
+/// The backoff that an `OVERLOADED` response suggests to the client.
+pub(crate) const OVERLOADED_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A limit is reached. Nothing was queued.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,7 +58,6 @@ struct Limits {
     shard_batches: u32,
     wait: Duration,
     shed_after: Duration,
-    retry: Duration,
 }
 
 /// A permit to hold produce bytes in memory. Dropping it releases them.
@@ -179,7 +180,6 @@ impl Admission {
             shard_batches: config.produce_in_flight_shard_batches,
             wait: config.admission_wait,
             shed_after: config.shed_after,
-            retry: config.overloaded_retry,
         };
         let node = Capacity::new(config.produce_in_flight_bytes.0);
         let small = Capacity::new(node.limit / SMALL_DIVISOR);
@@ -368,7 +368,7 @@ impl Admission {
     }
 
     fn overloaded(&self, what: &'static str, limit: String) -> Overloaded {
-        Overloaded { what, limit, retry_after: self.limits.retry }
+        Overloaded { what, limit, retry_after: OVERLOADED_BACKOFF }
     }
 }
 

@@ -41,8 +41,7 @@ impl MetadataWatch {
         // Leaders are named with their addresses, so all topics are sent again.
         let has_moved =
             !Arc::ptr_eq(&before.nodes, &routes.nodes) && !addresses(&before).eq(addresses(routes));
-        let has_new_acls = self.known.is_some()
-            && (!Arc::ptr_eq(&before.access, &routes.access) || before.level != routes.level);
+        let has_new_acls = self.known.is_some() && !Arc::ptr_eq(&before.access, &routes.access);
         let names: BTreeSet<&TopicName> = match (&self.selection, is_first || has_moved || has_new_acls) {
             (Some(selected), true) => selected.iter().collect(),
             (None, true) => routes.topics.keys().chain(before.topics.keys()).collect(),

@@ -4,7 +4,7 @@ use super::Core;
 use crate::access::Denied;
 use crate::context::{Context, ShownToken};
 use crate::routes::Routes;
-use flotilla_types::{FeatureLevel, GroupId, Permission, Principal, Resource, TokenHash, TokenId, TopicName};
+use flotilla_types::{GroupId, Permission, Principal, Resource, TokenHash, TokenId, TopicName};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Core {
         Ok(Principal::Named(token.principal.as_str().into()))
     }
 
-    /// Fails unless the credential is still valid, the caller has all permissions, and all nodes accept the ids.
+    /// Fails unless the credential is still valid and the caller has all permissions.
     pub fn permit<'a>(
         &self,
         context: &Context,
@@ -50,21 +50,13 @@ impl Core {
     fn permit_all(
         &self,
         context: &Context,
-        needs: &mut dyn Iterator<Item = (Permission, Resource<'_>)>,
+        mut needs: &mut dyn Iterator<Item = (Permission, Resource<'_>)>,
     ) -> Result<(), Denied> {
         if self.has_token_ended(context) {
             return Err(Denied::CredentialEnded);
         }
-        let (mut level, mut missing) = (FeatureLevel::BASE, None);
-        for (permission, resource) in needs {
-            level = level.max(resource.id_level());
-            if !self.may(context, permission, &resource) {
-                missing = Some((permission, resource));
-                break;
-            }
-        }
-        match missing {
-            None => self.require_id_levels([level]),
+        match Iterator::find(&mut needs, |(permission, resource)| !self.may(context, *permission, resource)) {
+            None => Ok(()),
             Some(_) if context.principal == Principal::Anonymous => {
                 Err(if self.sees_all(context) { Denied::NoAdministrator } else { Denied::NoToken })
             }

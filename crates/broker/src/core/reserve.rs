@@ -13,7 +13,7 @@ use super::Core;
 use flotilla_machine::controller::{self, Access, Controller};
 use flotilla_machine::groups::{self, Groups, classic};
 use flotilla_machine::queue;
-use flotilla_types::{Action, Failure, FeatureLevel, Reason, Resource, ResourceClass, TopicId};
+use flotilla_types::{Action, Failure, Reason, Resource, ResourceClass, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -58,26 +58,19 @@ fn generated_prefix<'a>(name: &'a str, mut entries: Vec<(&str, usize)>) -> (&'a 
 /// The size of the reserves, and the ACLs that assign names to principals.
 pub(crate) struct Reserve {
     percent: u32,
-    /// Below feature level 17, the state machines accept nothing beyond the limit.
-    is_added: bool,
     access: Arc<Access>,
 }
 
 impl Reserve {
     /// The size of a table, including its reserve.
     pub fn capacity(&self, limit: usize) -> usize {
-        if self.is_added { limit * 100 / (100 - self.percent as usize) } else { limit }
+        limit * 100 / (100 - self.percent as usize)
     }
 }
 
 impl Core {
     pub(crate) fn reserve(&self) -> Reserve {
-        let routes = self.routes.load();
-        Reserve {
-            percent: if routes.level < FeatureLevel::V0_3 { 0 } else { self.config.reserve_percent },
-            is_added: routes.level >= FeatureLevel::V0_4,
-            access: Arc::clone(&routes.access),
-        }
+        Reserve { percent: self.config.reserve_percent, access: Arc::clone(&self.routes.load().access) }
     }
 }
 
@@ -259,7 +252,7 @@ mod tests {
 
     #[test]
     fn random_suffixes_leave_capacity_for_similar_names() {
-        let reserve = Reserve { percent: 5, is_added: false, access: Arc::default() };
+        let reserve = Reserve { percent: 5, access: Arc::default() };
         for (prefix, alphabet, length, neighbor) in [
             ("worker-", "bcdfghjklmnpqrstvwxz2456789", 5, "web"),
             ("prod.test-", "abcdefghijklmnopqrstuvwxyz0123456789", 6, "prod.payments"),
@@ -271,8 +264,7 @@ mod tests {
             let mut names: Vec<String> = (0..300).map(|number| format!("prod.orders-{number}")).collect();
             let admits = |names: &[String], name: &str| {
                 let entries = names.iter().map(|name| (name.as_str(), 1));
-                names.len() < 1000
-                    && Table::new("t", names.len(), 1000, entries).admit(name, &reserve).is_ok()
+                names.len() < 1000 && Table::new("t", names.len(), 950, entries).admit(name, &reserve).is_ok()
             };
             for _ in 0..1200 {
                 let suffix: String =
@@ -286,15 +278,8 @@ mod tests {
 
     #[test]
     fn each_application_leaves_a_part_of_what_the_others_leave() {
-        for (percent, is_added, expected) in [
-            (0, true, [1000, 0, 0]),
-            (5, true, [1000, 50, 2]),
-            (50, true, [1000, 500, 250]),
-            (0, false, [1000, 0, 0]),
-            (5, false, [950, 48, 2]),
-            (50, false, [500, 250, 125]),
-        ] {
-            let (mut entries, reserve) = (Vec::new(), Reserve { percent, is_added, access: Arc::default() });
+        for (percent, expected) in [(0, [1000, 0, 0]), (5, [1000, 50, 2]), (50, [1000, 500, 250])] {
+            let (mut entries, reserve) = (Vec::new(), Reserve { percent, access: Arc::default() });
             for (name, expected) in ["a", "b", "c"].into_iter().zip(expected) {
                 let before = entries.len();
                 while Table::new("t", entries.len(), 1000, entries.iter().copied())

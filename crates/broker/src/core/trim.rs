@@ -128,8 +128,8 @@ impl Drop for TrimsSuspended<'_> {
 #[derive(Debug)]
 pub(crate) struct PlannedTrim {
     command: Command,
-    /// Each group that has unsettled records below the new start: their number, and its stored count so far.
-    unsettled: Vec<(GroupId, (u64, u64))>,
+    /// Each group that has unsettled records below the new start, with its stored count of dropped records.
+    unsettled: Vec<(GroupId, u64)>,
 }
 
 impl Core {
@@ -205,18 +205,15 @@ impl Core {
     }
 
     fn plan_trim(&self, shard: &Shard, log_start: Offset, now: TimestampMs) -> PlannedTrim {
-        let unsettled = of_queues(shard, |queue| {
-            (queue.start() < log_start).then(|| (queue.open(log_start), queue.dropped()))
-        });
+        let unsettled = of_queues(shard, |queue| (queue.start() < log_start).then(|| queue.dropped()));
         let has_ids =
             shard.read(|state| state.partition().is_some_and(|state| !state.message_ids().is_empty()));
-        let level = self.serving().map_or(FeatureLevel::BASE, |serving| serving.host.level());
-        let command = if has_ids && level >= FeatureLevel::V0_2 {
+        let command = if has_ids {
             Command::TrimKeepingIds { log_start, now }
-        } else if level >= FeatureLevel::RETENTION && !unsettled.is_empty() {
-            Command::Discard { log_start, now }
-        } else {
+        } else if unsettled.is_empty() {
             Command::Trim { log_start, now }
+        } else {
+            Command::Discard { log_start, now }
         };
         PlannedTrim { command, unsettled }
     }
@@ -226,15 +223,10 @@ impl Core {
         if !trim.unsettled.is_empty() {
             self.trims.causes.lock().insert(shard.id(), cause);
         }
-        for (group, (planned, before)) in &trim.unsettled {
+        for (group, before) in &trim.unsettled {
             // The stored count is exact: it leaves out what was settled while the trim was in flight.
-            let records = if !matches!(trim.command, Command::Trim { .. }) {
-                let after = shard.read(|state| Some(state.partition()?.queues().get(group)?.dropped()));
-                after.unwrap_or(0).saturating_sub(*before)
-            } else {
-                *planned
-            };
-            self.count_dropped(shard, group, records);
+            let after = shard.read(|state| Some(state.partition()?.queues().get(group)?.dropped()));
+            self.count_dropped(shard, group, after.unwrap_or(0).saturating_sub(*before));
         }
     }
 

@@ -17,6 +17,8 @@ use std::time::Duration;
 const SCRATCH_COPIES: usize = 2;
 /// The entries that expire under one lock.
 const EXPIRY_STEP: usize = 256;
+/// Work on fewer bytes runs on the calling task.
+const INLINE_BYTES: usize = 256 << 10;
 
 impl Reader {
     /// Returns as much of the page in `format` as fits `range`. Batches that have this format are not copied.
@@ -116,7 +118,7 @@ impl Reader {
         bytes: usize,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        if bytes < 4 * self.config.check_inline_bytes.get() {
+        if bytes < INLINE_BYTES {
             return Ok(work());
         }
         self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))

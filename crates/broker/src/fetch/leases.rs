@@ -20,7 +20,7 @@ pub(super) const LEASE_TIME: Duration = Duration::from_secs(3);
 const FAILURE_BACKOFF: Duration = Duration::from_secs(10);
 
 declare_request! {
-    /// Grants or renews leases, from [`flotilla_types::FeatureLevel::V0_3`].
+    /// Grants or renews leases.
     struct GrantReads {
         /// Each shard with its leader's term and last applied entry.
         shards: Vec<(ShardId, Term, LogIndex)>,

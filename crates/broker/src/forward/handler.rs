@@ -49,7 +49,7 @@ where
     let span_name = request.span_name(component);
     let handled = request.handle(component, message.time_left);
     let response = handled.map(|result| match result {
-        Ok(response) => Ok(encode_response::<R>(&response, component.peers().sends_raw())),
+        Ok(response) => Ok(encode_response::<R>(&response)),
         Err(error) => Err(error.describe()),
     });
     Ok(Decoded { span_name, response: Box::pin(response) })

@@ -86,7 +86,7 @@ impl<'a, R: LeaderRequest> Attempt<'a, R> {
             return request.handle(component, time_left);
         }
         let timeout = leader.attempt_timeout(peers.timeout, time_left) + long_poll;
-        let encoded = wire::encode_request(&request, time_left, peers.sends_raw());
+        let encoded = wire::encode_request(&request, time_left);
         let sent = transmit_until_deposed(component, leader, node, encoded, timeout, request.retry());
         Box::pin(sent.map(move |response| peers.decode::<R>(node, response?).map_err(R::peer_error)))
     }

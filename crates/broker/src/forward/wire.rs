@@ -11,7 +11,7 @@
 //! | `Queue` | `{"Queue":{"Take":…}}` | `{"Ok":{"Taken":…}}` |
 //!
 //! A message may end with a tab, which compact JSON never contains, and a payload of raw bytes. That is the declared payload
-//! of a request or, from feature level 16, the larger byte fields of any message.
+//! of a request or the larger byte fields of any message.
 
 use super::error::OUTCOME_UNKNOWN_PREFIX;
 use super::failure::FailureDto;
@@ -113,20 +113,19 @@ impl<'a> Message<'a> {
     }
 }
 
-pub(crate) fn encode_request<R: Request>(request: &R, time_left: Duration, is_raw: bool) -> Bytes {
+pub(crate) fn encode_request<R: Request>(request: &R, time_left: Duration) -> Bytes {
     let (payload, request) = (request.payload(), Tagged(R::WIRE.name.tag, request));
-    let (json, fields) =
-        as_text::collect_payload(is_raw && payload.is_empty(), || match R::WIRE.name.envelope {
-            None => encode(&request),
-            Some(TRANSACTION) => encode(&Tagged(TRANSACTION, &(request, time_left.as_millis() as u64))),
-            Some(envelope) => encode(&Tagged(envelope, &request)),
-        });
+    let (json, fields) = as_text::collect_payload(payload.is_empty(), || match R::WIRE.name.envelope {
+        None => encode(&request),
+        Some(TRANSACTION) => encode(&Tagged(TRANSACTION, &(request, time_left.as_millis() as u64))),
+        Some(envelope) => encode(&Tagged(envelope, &request)),
+    });
     append_payload(json, payload, &fields)
 }
 
-pub(crate) fn encode_response<R: Request>(response: &R::Response, is_raw: bool) -> Bytes {
+pub(crate) fn encode_response<R: Request>(response: &R::Response) -> Bytes {
     let response = Tagged(R::WIRE.response, response);
-    let (json, fields) = as_text::collect_payload(is_raw, || match R::WIRE.response_envelope() {
+    let (json, fields) = as_text::collect_payload(true, || match R::WIRE.response_envelope() {
         None => encode(&Tagged("Ok", &response)),
         Some(envelope) => encode(&Tagged("Ok", &Tagged(envelope, &response))),
     });

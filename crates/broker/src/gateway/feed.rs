@@ -72,7 +72,7 @@ struct Buffered {
     end: Position,
 }
 
-/// The first buffered batch. Only that of an older leader needs decompression.
+/// The first buffered batch.
 struct Decoded {
     body: bytes::Bytes,
     base_timestamp: TimestampMs,

@@ -11,7 +11,7 @@ use crate::forward::{RequestError, Wire, declare_request};
 use crate::memory::TOTAL_WAIT_MAX;
 use flotilla_filter::Filter;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, FeatureLevel, NodeId, Term, limits};
+use flotilla_types::{Failure, NodeId, Term, limits};
 use futures::future::{join_all, select_all};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -37,7 +37,6 @@ declare_request! {
         filter: Option<String>,
         /// Returns only watermarks and errors.
         validate_only: bool,
-        /// An older leader ignores it, and returns whole batches.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         max_records: Option<usize>,
     }
@@ -46,7 +45,7 @@ declare_request! {
 }
 
 declare_request! {
-    /// A fetch of several partitions, from [`FeatureLevel::V0_3`].
+    /// A fetch of several partitions.
     struct PackedFetch {
         /// Has no partitions.
         options: ForwardFetch,
@@ -273,8 +272,7 @@ impl Gateway {
     ) -> Result<Vec<FetchedPartition>, Failure> {
         let first = (request.partitions[0].topic.clone(), request.partitions[0].partition);
         let max_wait = request.max_wait;
-        let can_pack = self.core.serving().is_ok_and(|serving| serving.host.level() >= FeatureLevel::V0_3);
-        if !can_pack || node == self.core.info.id || request.partitions.len() == 1 {
+        if node == self.core.info.id || request.partitions.len() == 1 {
             return self.query_leader(node, &first, request, max_wait).await;
         }
         let partitions = std::mem::take(&mut request.partitions);

@@ -3,7 +3,7 @@
 use super::Gateway;
 use crate::config::Config;
 use crate::context::{Context, Traced, current, traced};
-use crate::core::admission::{Overloaded, Permit};
+use crate::core::admission::{OVERLOADED_BACKOFF, Overloaded, Permit};
 use crate::forward::{Wire, batches, declare_request, failure};
 use crate::produce::{self, Answer, RecordError};
 use bytes::Bytes;
@@ -158,7 +158,7 @@ impl Gateway {
             return Err(produce::Error::Overloaded(Overloaded {
                 what: "the size of the records that the node is forwarding",
                 limit: ByteSize(limit as u64).to_string(),
-                retry_after: self.core.config.overloaded_retry,
+                retry_after: OVERLOADED_BACKOFF,
             }));
         };
         Ok((Some(share), self.core.admission.admit(bytes.min(limit), timeout).await?))
@@ -242,11 +242,6 @@ impl Gateway {
                     .start_trace(carried, flotilla_types::trace::TraceState::read(&request.tracestate)),
             ),
         };
-        self.append_authorized(request).await
-    }
-
-    /// Appends a batch that another node has authorized to a partition that this node leads.
-    pub(crate) async fn append_authorized(&self, request: produce::Request) -> Result<Answer, Rejected> {
         // The forwarded requests of this node, which may include this one, can hold the rest of the budget.
         let bytes = request.body.len().min(forwarding_budget(&self.core.config));
         let permit = self.writer.admit(bytes, request.timeout).await?;

@@ -57,7 +57,6 @@ impl GroupCoordinator {
         context: &Context,
         commit: CommitOffsets,
     ) -> Result<Vec<PartitionFailure>, Error> {
-        self.require_id_levels(commit.member.as_ref().map(|(member, _)| member.level()))?;
         self.counted_group(check_count(commit.offsets.len()))?;
         let failures = self.counted_group(self.call_for(context, commit).await)?;
         for failure in &failures {

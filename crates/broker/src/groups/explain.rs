@@ -66,8 +66,6 @@ pub mod cause {
     pub const FAILING: &str = "FAILING";
     /// A job that has crashed workers is delivered alone.
     pub const ISOLATED: &str = "ISOLATED";
-    /// A limit keeps records from overtaking those of another priority, tenant or key.
-    pub const LOG_ORDER: &str = "LOG_ORDER";
     /// A schedule cannot produce its record to one of a queue group's topics.
     pub const SCHEDULE_FAILING: &str = "SCHEDULE_FAILING";
 }

@@ -11,13 +11,13 @@
 use super::lead::{look, precheck};
 use super::memory::MemberKey;
 use super::routing::Coordinator;
-use super::{Error, FilterRequest, Group, GroupCoordinator, Heartbeat, instead};
+use super::{Error, FilterRequest, Group, GroupCoordinator, instead};
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_filter::check_change;
 use flotilla_machine::groups::Command;
 use flotilla_raft::Shard;
-use flotilla_types::{Failure, FeatureLevel, GroupEpoch, GroupId, Reason};
+use flotilla_types::{Failure, GroupEpoch, GroupId, Reason};
 
 declare_request! {
     /// Sets a filter, given as canonical text, or removes it.
@@ -30,7 +30,6 @@ declare_request! {
 
 impl GroupCoordinator {
     pub async fn set_filter(&self, context: &Context, request: SetFilter) -> Result<Group, Error> {
-        self.require_level(FeatureLevel::FILTERS).map_err(Error::remote)?;
         let updated = self.counted_group(self.call_for(context, request).await)?;
         let filter = updated.filter.as_deref();
         tracing::info!(group = %updated.id, filter, client = %context.client, "group filter set");
@@ -86,14 +85,6 @@ impl GroupCoordinator {
                 }
             };
             return Err(Error::remote(failure.with("member_id", member)));
-        }
-        Ok(())
-    }
-
-    /// An older coordinator would ignore a requested filter.
-    pub(super) fn check_filter_level(&self, heartbeat: &Heartbeat) -> Result<(), Error> {
-        if matches!(heartbeat.filter, Some(FilterRequest::Require(_) | FilterRequest::Restore(_))) {
-            self.require_level(FeatureLevel::FILTERS).map_err(Error::remote)?;
         }
         Ok(())
     }

@@ -18,8 +18,8 @@ use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use flotilla_machine::groups::{self as rules, Answer as Decided, Assignor, Cause, Command, Join, Refusal};
 use flotilla_raft::Shard;
+use flotilla_types::GroupEpoch;
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, GroupEpoch};
 use std::time::Duration;
 use step::Step;
 
@@ -45,7 +45,7 @@ impl GroupCoordinator {
         mut heartbeat: Heartbeat,
     ) -> Result<HeartbeatAnswer, Error> {
         let client = self.watch_client(context, &mut heartbeat);
-        let response = match check::check(&heartbeat).and_then(|()| self.check_filter_level(&heartbeat)) {
+        let response = match check::check(&heartbeat) {
             Ok(()) => self.call_for(context, heartbeat).await,
             Err(error) => Err(error),
         };
@@ -101,7 +101,7 @@ impl GroupCoordinator {
             let why = format!("member {} is still sending heartbeats with higher numbers", key.member);
             return Err(Error::Loading { group: key.group.clone(), why });
         }
-        let converts = kafka.is_some() && self.has_level(FeatureLevel::V0_3);
+        let converts = kafka.is_some();
         if !converts && look(shard, |groups| groups.classic(&key.group).is_some())? {
             // Checked early, because the next steps would fail with a less specific error.
             Box::pin(self.confirm(&key.group, shard)).await?;

@@ -31,7 +31,6 @@ pub(crate) struct GroupOffsets {
     pub group: GroupId,
     /// `None` if they would exceed the size limit of the response.
     pub offsets: Option<Vec<NextRecord>>,
-    /// Older nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<GroupStatus>,
 }

@@ -135,7 +135,6 @@ impl GroupCoordinator {
         self.serving().map_err(Error::quarantined)?;
         list.filter.parse::<Filter>()?;
         let (after, size) = (list.after()?, list.size());
-        self.require_id_levels(after.as_ref().map(GroupId::level))?;
         let coordinators: Vec<ShardId> = self.routes().coordinators.iter().map(|c| c.shard).collect();
         if coordinators.is_empty() {
             let why = "coordinators are not assigned to nodes yet".to_owned();

@@ -9,13 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) fn controller_remedies(reports: &BTreeMap<NodeId, NodeReport>) -> Vec<String> {
     let mut nodes = BTreeSet::new();
     for report in reports.values() {
-        // Version 0.1.0 reports only the message, which therefore cannot change.
-        let is_damage =
-            |why: &String| why.contains(" is corrupt: ") || why.contains("replicas differ at entry ");
-        let by_message = || report.broken.get(&ShardId::CONTROLLER).is_some_and(is_damage);
-        if report.suspect.contains_key(&ShardId::CONTROLLER)
-            || report.is_controller_damaged.unwrap_or_else(by_message)
-        {
+        if report.suspect.contains_key(&ShardId::CONTROLLER) || report.is_controller_damaged == Some(true) {
             nodes.insert(report.node);
         }
         let reverted = report.reverted.iter().filter(|(shard, ..)| *shard == ShardId::CONTROLLER);

@@ -5,7 +5,7 @@ use crate::access::Denied;
 use crate::core::Core;
 use crate::routes::Routes;
 use flotilla_types::error::Describe;
-use flotilla_types::{Action, Failure, FeatureLevel, NodeId, Reason};
+use flotilla_types::{Action, Failure, NodeId, Reason};
 
 /// Why a request to heal a node failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -24,22 +24,12 @@ pub enum HealError {
     /// The node that received a request for another node is quarantined.
     #[error("node {0} is quarantined and cannot handle this request; send it to another node")]
     ReceiverQuarantined(NodeId),
-    /// The cluster's feature level is too low. The failure lists the levels and the nodes that block the upgrade.
-    #[error(
-        "cannot heal node {0} below feature level {level}; upgrade the other nodes, then run \
-         `flotilla cluster upgrade finalize --without {0}`",
-        level = FeatureLevel::GENERATIONS
-    )]
-    LevelTooLow(NodeId, Box<Failure>),
     /// The node is not waiting for the request. The message names the node and its state.
     #[error("{0}; `flotilla cluster health` lists the nodes that are out of service")]
     Refused(String),
     /// The connection to the node failed. The message names the node and the cause.
     #[error("{0}; start the node, then retry")]
     Unreachable(String),
-    /// The node's build predates healing.
-    #[error("cannot heal node {0}: its build does not support healing; upgrade it first")]
-    BuildTooOld(NodeId),
     /// The node may have received the request.
     #[error("node {0} did not confirm the request to heal ({1}); check `flotilla cluster health`")]
     Unconfirmed(NodeId, String),
@@ -54,9 +44,7 @@ impl Describe for HealError {
             Self::OnlyNode(_) | Self::Refused(_) => failure(Reason::InvalidArgument),
             // Clients retry on the next node.
             Self::ReceiverQuarantined(_) => failure(Reason::StorageFailure),
-            Self::LevelTooLow(_, cause) => Failure { message: self.to_string(), ..(**cause).clone() },
             Self::Unreachable(_) => failure(Reason::LeaderNotAvailable).action(Action::Fail),
-            Self::BuildTooOld(_) => failure(Reason::UnsupportedVersion),
             Self::Unconfirmed(..) => failure(Reason::RequestTimedOut).outcome_unknown(),
         }
     }
@@ -64,13 +52,7 @@ impl Describe for HealError {
 
 /// Rejects a request that cannot succeed, without contacting `node`.
 pub(crate) fn check_heal_request(core: &Core, node: NodeId) -> Result<(), HealError> {
-    check_nodes(&core.routes(), core.info.id, core.quarantined().is_some(), node)?;
-    // The level is irrelevant to a node that is in service, and unknown to a quarantined receiver.
-    if core.is_connected(node) {
-        return Ok(());
-    }
-    core.require_level(FeatureLevel::GENERATIONS)
-        .map_err(|cause| HealError::LevelTooLow(node, Box::new(cause)))
+    check_nodes(&core.routes(), core.info.id, core.quarantined().is_some(), node)
 }
 
 fn check_nodes(
@@ -97,7 +79,6 @@ mod tests {
     use super::*;
     use crate::routes::Node;
     use crate::testing::{Cluster, context};
-    use flotilla_types::LevelRange;
     use std::future::ready;
     use std::sync::Arc;
 
@@ -136,23 +117,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_request_is_delivered_only_at_feature_level_3() {
+    async fn a_request_for_a_node_that_is_down_is_not_retried() {
         let undelivered = HealError::Unreachable("node 2 is not running".to_owned());
-        let too_low = "cannot heal node 2 below feature level 3; upgrade the other nodes, then run \
-            `flotilla cluster upgrade finalize --without 2`";
-        let cases = [
-            (FeatureLevel::RETENTION, Reason::UnsupportedVersion, too_low.to_owned()),
-            (FeatureLevel::GENERATIONS, Reason::LeaderNotAvailable, undelivered.to_string()),
-        ];
-        for (level, reason, message) in cases {
-            let mut cluster = Cluster::start_builds(&[Some(LevelRange::up_to(level)); 3], |_| {}).await;
-            let broker = Arc::clone(cluster.broker(NodeId(1)));
-            cluster.until("the feature level", |_| broker.core.require_level(level).is_ok()).await;
-            cluster.kill(NodeId(2));
-            cluster.until("node 2 offline", |_| !broker.core.is_online(NodeId(2))).await;
-            let result = broker.heal_node(&context(), NodeId(2), ready(Err(undelivered.clone()))).await;
-            let failure = result.unwrap_err().describe();
-            assert_eq!((failure.reason, failure.action, failure.message), (reason, Action::Fail, message));
-        }
+        let mut cluster = Cluster::start(3, |_| {}).await;
+        let broker = Arc::clone(cluster.broker(NodeId(1)));
+        cluster.kill(NodeId(2));
+        cluster.until("node 2 offline", |_| !broker.core.is_online(NodeId(2))).await;
+        let result = broker.heal_node(&context(), NodeId(2), ready(Err(undelivered.clone()))).await;
+        let failure = result.unwrap_err().describe();
+        assert_eq!(
+            (failure.reason, failure.action, failure.message),
+            (Reason::LeaderNotAvailable, Action::Fail, undelivered.to_string())
+        );
     }
 }

@@ -59,8 +59,7 @@ limits! {
     TRANSACTIONS = "transactions", "abort fewer transactions, or lower the topic's retention";
     CHUNKS = "chunks", "raise broker.compaction.chunk_bytes, or add partitions";
     QUEUE_GROUPS = "queue_groups", "delete unused queue groups";
-    QUEUE_RETRIES = "queue_retries", "let the workers finish the replayed jobs, or finalize the upgrade";
-    QUEUE_GAPS = "queue_gaps", "finalize the upgrade, after which gaps are not limited";
+    QUEUE_RETRIES = "queue_retries", "let the workers finish the replayed jobs";
     QUEUE_DEAD_LETTERS = "queue_dead_letters", "check the dead-letter topic";
     SCHEDULES = "schedules", "delete unused schedules";
     SHARE_PARTITIONS = "share_partitions", "use fewer share consumers, or raise broker.read_bytes";
@@ -178,7 +177,6 @@ impl Core {
             (CHUNKS, partition.chunks().len(), PARTITION_MAX_CHUNKS),
             (QUEUE_GROUPS, queues().count(), queue::GROUPS_MAX),
             (QUEUE_RETRIES, highest(queue::Queue::returned_count), queue::RETURNED_MAX),
-            (QUEUE_GAPS, highest(queue::Queue::pieces), queue::RANGES_MAX),
             (QUEUE_DEAD_LETTERS, highest(queue::Queue::dead_count), queue::DEAD_MAX),
         ]
     }

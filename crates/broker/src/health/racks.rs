@@ -3,7 +3,6 @@
 use super::{Check, Kind, Status, check, listed};
 use crate::admin::Admin;
 use crate::membership::layout::Layout;
-use flotilla_types::FeatureLevel;
 use flotilla_types::plural::counted;
 
 pub(super) const RACKS: Kind = Kind {
@@ -25,8 +24,6 @@ pub(super) fn check_racks(admin: &Admin, layout: &Layout) -> Check {
         return check(RACKS, Status::Healthy, detail.to_owned());
     }
     // Scripts wait for a healthy cluster, so what no move can correct is only reported.
-    let is_required = admin.config.require_rack_redundancy
-        && admin.has_level(FeatureLevel::V0_3)
-        && layout.has_avoidable_rack_dependency();
+    let is_required = admin.config.require_rack_redundancy && layout.has_avoidable_rack_dependency();
     check(RACKS, if is_required { Status::Degraded } else { Status::Healthy }, listed(&lines, "; "))
 }

@@ -6,9 +6,9 @@ use crate::core::control::reports::NodeReport;
 use crate::core::control::shard_state::Role;
 use crate::membership::layout::Layout;
 use crate::routes::TopicRoute;
+use flotilla_types::NodeId;
 use flotilla_types::plural::counted;
 use flotilla_types::topic::warnings::TWO_REPLICAS;
-use flotilla_types::{FeatureLevel, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -24,15 +24,13 @@ pub(super) fn check_redundancy(
 ) -> Check {
     let coordinators = layout.shards.iter().filter(|(id, _)| id.is_coordinator()).map(|(_, shard)| shard);
     let voters = coordinators.chain([&layout.controller]).map(|shard| shard.voters.len()).min().unwrap_or(0);
-    // Below this level, the voters cannot change.
-    let can_grow = admin.has_level(FeatureLevel::NODES);
     let expected = layout
         .nodes
         .values()
         .filter(|node| node.is_active())
         .count()
         .min(crate::membership::layout::COORDINATOR_REPLICAS);
-    if can_grow && voters < expected {
+    if voters < expected {
         let detail = format!("the controller or a coordinator has only {voters} of {expected} voters");
         return check(REDUNDANCY, Status::Degraded, detail);
     }

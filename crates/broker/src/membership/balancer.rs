@@ -11,10 +11,10 @@ use super::load::NodeLoad;
 use super::move_list::MoveDescription;
 use crate::context::Context;
 use crate::core::control::{ControllerLeader, Error};
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::forward::{Component, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, MoveReason, PlannedMove};
 use flotilla_types::bytesize::ByteSize;
-use flotilla_types::{FeatureLevel, LogIndex, NodeId, TimestampMs};
+use flotilla_types::{LogIndex, NodeId, TimestampMs};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -127,7 +127,6 @@ impl MembershipManager {
             let expected = format!("expected {RATE_MIN} to {RATE_MAX}, or 0 for no limit");
             return Err(Error::invalid("bytes_per_second", rate, expected));
         }
-        self.core.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
         let (plan, version) = self.call(request).await?;
         if !request.validate_only {
             tracing::info!(%request, client = %context.client, "balancer updated");

@@ -4,9 +4,9 @@ use super::MembershipManager;
 use super::layout::{Layout, ShardLayout};
 use crate::context::Context;
 use crate::core::control::{ControllerLeader, Error, read_state};
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::forward::{Component, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Controller, MoveReason};
-use flotilla_types::{FeatureLevel, LogIndex, NodeId, PartitionId, ShardId, TopicName};
+use flotilla_types::{LogIndex, NodeId, PartitionId, ShardId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -61,7 +61,6 @@ impl MembershipManager {
         context: &Context,
         request: CancelMoves,
     ) -> Result<CancelledMoves, Error> {
-        self.core.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
         let (cancelled, version) = self.call(request.clone()).await?;
         tracing::info!(%request, shards = cancelled.shards, client = %context.client, "moves cancelled");
         self.core.await_version(version, self.core.config.create_wait).await;

@@ -72,10 +72,6 @@ impl MembershipManager {
                 goals.entry(state.shard).or_insert(Some(LogIndex(own.matched.get() + own.lag_entries)));
             goal.take_if(|goal| own.is_in_sync() && (own.lag_entries == 0 || own.matched >= *goal));
         }
-        if reports.values().any(|report| report.replicas_max.is_none()) {
-            // Older nodes do not report the controller.
-            goals.insert(ShardId::CONTROLLER, None);
-        }
     }
 
     /// The number of this node's shards that have no leader, although a majority of their replicas is running.

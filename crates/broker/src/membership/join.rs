@@ -5,7 +5,7 @@ use crate::core::Registration;
 use crate::core::control::{ControllerLeader, Error, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, Controller, NodeSpec, NodeState, Outcome};
-use flotilla_types::{Failure, FeatureLevel, Mutant, NodeId, Reason, StoreId, planted};
+use flotilla_types::{Failure, Mutant, NodeId, Reason, StoreId, planted};
 use serde::{Deserialize, Serialize};
 
 /// A request to join the cluster.
@@ -44,7 +44,6 @@ declare_request! {
 
 impl MembershipManager {
     pub(crate) async fn join_node(&self, request: JoinNode) -> Result<Joined, Error> {
-        self.core.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
         self.call(request).await
     }
 

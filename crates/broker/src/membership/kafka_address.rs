@@ -4,7 +4,7 @@ use super::MembershipManager;
 use crate::core::control::{ControllerLeader, Version};
 use crate::forward::{Component, Retry, Wire, declare_request};
 use flotilla_machine::controller::Command;
-use flotilla_types::{FeatureLevel, NodeId};
+use flotilla_types::NodeId;
 
 declare_request! {
     struct SetKafkaAddress { node: NodeId, address: Option<String> }
@@ -32,23 +32,16 @@ impl MembershipManager {
             && self.kafka_address_change().is_none()
     }
 
-    /// Updates an outdated registration, if the feature level allows it.
+    /// Updates an outdated registration.
     pub(crate) async fn register_kafka_address(&self) {
         let Some(change) = self.kafka_address_change() else { return };
-        if !self.core.has_level(FeatureLevel::KAFKA) {
-            return;
-        }
         if let Err(error) = self.call(change).await {
             tracing::warn!(%error, "cannot register the Kafka address with the controller; retrying");
         }
     }
 
     fn kafka_address_change(&self) -> Option<SetKafkaAddress> {
-        let mut wanted = self.kafka_address.lock().clone()?;
-        // Older nodes expect a single address.
-        if let Some(list) = wanted.address.as_mut().filter(|_| !self.core.has_level(FeatureLevel::V0_2)) {
-            list.truncate(list.find(',').unwrap_or(list.len()));
-        }
+        let wanted = self.kafka_address.lock().clone()?;
         let is_current = self.core.routes().kafka_addresses.get(&wanted.node) == wanted.address.as_ref();
         (!is_current).then_some(wanted)
     }

@@ -40,8 +40,7 @@ impl MembershipManager {
         }
     }
 
-    /// While a node is down, the liveness frames of the others show that, and no reports are needed. Those of a lower
-    /// feature level do not.
+    /// While a node is down, the liveness frames of the others show that, and no reports are needed.
     fn may_reach_any(&self, peer: NodeId, nodes: &BTreeSet<NodeId>) -> bool {
         if nodes.is_empty() || peer == self.core.info.id || !self.core.is_online(peer) {
             return false;
@@ -69,7 +68,6 @@ impl MembershipManager {
     }
 }
 
-/// Older nodes do not report what they can reach.
 fn reaches(report: &NodeReport, node: NodeId) -> bool {
     report.unreachable.as_ref().is_some_and(|unreachable| !unreachable.contains(&node))
 }

@@ -6,10 +6,10 @@ use super::layout::NodeLayout;
 use super::nodes::unknown_node;
 use crate::context::Context;
 use crate::core::control::{ControllerLeader, Error, Version, read_state};
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::telemetry::metrics::ReasonLabel;
 use flotilla_machine::controller::{Command, MembershipReport, MoveReason, PlannedMove, Topic};
-use flotilla_types::{FeatureLevel, LogIndex, NodeId, PartitionId, ReplicaId, ShardId, TopicName};
+use flotilla_types::{LogIndex, NodeId, PartitionId, ReplicaId, ShardId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -75,11 +75,7 @@ impl MembershipManager {
         shard: ShardId,
         to: Vec<NodeId>,
     ) -> Result<(), Error> {
-        let moved = async {
-            self.core.require_level(FeatureLevel::GENERATIONS).map_err(Error::remote)?;
-            self.call(MoveReplicas { shard, to }).await.map(drop)
-        };
-        self.core.counted(moved.await)
+        self.core.counted(self.call(MoveReplicas { shard, to }).await.map(drop))
     }
 
     async fn move_here(&self, shard: ShardId, to: Vec<NodeId>) -> Result<Version, Error> {
@@ -87,17 +83,12 @@ impl MembershipManager {
         let from =
             read_state(&*self.core.confirmed_controller().await?, |controller| controller.placement(shard))?;
         let from = from.ok_or_else(|| Error::NotFound { what: "shard", name: shard.to_string() })?;
-        if self.core.require_level(FeatureLevel::NODES).is_ok() {
-            self.start_moves(vec![PlannedMove { shard, from, to, reason: MoveReason::Manual }]).await?;
-        } else {
-            self.core.command(Command::MoveReplicas { shard, from, to }).await?;
-        }
+        self.start_moves(vec![PlannedMove { shard, from, to, reason: MoveReason::Manual }]).await?;
         Ok(self.core.done())
     }
 
     pub async fn move_partition(&self, context: &Context, request: MovePartition) -> Result<(), Error> {
         let moved = async {
-            self.core.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
             let version = self.call(request.clone()).await?.version;
             if !request.validate_only {
                 tracing::info!(topic = %request.topic, partition = %request.partition, client = %context.client, "partition move requested");

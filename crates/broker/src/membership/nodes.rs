@@ -10,7 +10,7 @@ use crate::core::control::reports::NodeReport;
 use crate::core::control::{ControllerLeader, Error, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, Controller, Move, MoveReason, NodeState, PlannedMove};
-use flotilla_types::{Failure, FeatureLevel, LogIndex, NodeId, Reason};
+use flotilla_types::{Failure, LogIndex, NodeId, Reason};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -79,7 +79,7 @@ impl MembershipManager {
 
     async fn try_change_nodes(&self, context: &Context, request: ChangeNodes) -> Result<NodePlan, Error> {
         check_count(&request.nodes)?;
-        self.core.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
+        self.core.serving().map_err(Error::quarantined)?;
         self.check_controller_majority(&request)?;
         let (plan, version) = self.call(request.clone()).await?;
         if !request.validate_only {

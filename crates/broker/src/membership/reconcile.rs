@@ -38,6 +38,8 @@ const ORPHANS_LOGGED: usize = 20;
 /// How often the shards on disk are listed, which reads rows of each. The host knows those that run; others were left over
 /// when the process started.
 const LIST_EVERY: Duration = Duration::from_secs(60);
+/// The time between rounds. A change of the controller's state starts one earlier.
+const INTERVAL: Duration = Duration::from_secs(1);
 
 declare_request! {
     struct RegisterNode { id: NodeId, peer: String, client: String, rack: Option<String>, store: StoreId }
@@ -89,7 +91,7 @@ impl Reconciler {
         loop {
             tokio::select! {
                 () = self.core.intent_changed.notified() => {}
-                () = tokio::time::sleep(self.core.config.reconcile_interval) => {}
+                () = tokio::time::sleep(INTERVAL) => {}
             }
             self.reconcile_once().await;
         }

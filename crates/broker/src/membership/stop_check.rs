@@ -52,7 +52,6 @@ impl MembershipManager {
 
         let mut problems = Vec::new();
         let controller = &layout.controller;
-        // Older leaders do not report the lag of the controller's replicas.
         let replicas =
             || reports.values().flat_map(|report| &report.controller).flat_map(|state| &state.replicas);
         let lags = |node: &NodeId| replicas().any(|replica| replica.node == *node && !replica.is_in_sync());

@@ -5,7 +5,7 @@ use crate::core::Registration;
 use crate::core::control::{ControllerLeader, Error, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, Controller, Outcome};
-use flotilla_types::{Failure, FeatureLevel, NodeId, Reason, StoreId};
+use flotilla_types::{Failure, NodeId, Reason, StoreId};
 use serde::{Deserialize, Serialize};
 
 /// A request to make `store` the store of `node`.
@@ -31,7 +31,6 @@ declare_request! {
 
 impl MembershipManager {
     pub(crate) async fn register_store(&self, request: RegisterStore) -> Result<Option<Registration>, Error> {
-        self.core.require_level(FeatureLevel::GENERATIONS).map_err(Error::remote)?;
         self.call(request).await
     }
 

@@ -13,7 +13,7 @@ use crate::core::Registration;
 use crate::testing::{Cluster, batch, context, create, fetch_request};
 use flotilla_store::{Identity, MemoryStore, ReplicaRecord, Store};
 use flotilla_types::error::Describe;
-use flotilla_types::{ClusterId, FeatureLevel, LevelRange, NodeId, Offset, Reason, ShardId, TopicName};
+use flotilla_types::{ClusterId, LevelRange, NodeId, Offset, Reason, ShardId, TopicName};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -172,14 +172,6 @@ async fn a_node_that_missed_two_moves_replaces_its_earlier_generation() {
     fixture.settled_on(shard, &[3]).await;
     assert_eq!(fixture.cluster.broker(away).core.shard(shard).unwrap().replica_id().to_string(), "3#2");
     assert_eq!(fixture.records().await, 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_move_is_refused_below_its_feature_level() {
-    let build = Some(LevelRange::up_to(FeatureLevel::RETENTION));
-    let cluster = Cluster::start_builds(&[build; 3], |_| {}).await;
-    let refused = cluster.broker(NodeId(1)).move_replicas(&context(), ShardId(1), vec![NodeId(2)]).await;
-    assert_eq!(refused.unwrap_err().describe().reason, Reason::UnsupportedVersion);
 }
 
 #[tokio::test(start_paused = true)]

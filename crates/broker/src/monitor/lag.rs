@@ -39,8 +39,8 @@ pub struct GroupLag {
     pub group: GroupId,
     /// Whether it is a queue group.
     pub is_queue: bool,
-    /// `None` if only nodes that need an upgrade reported the group.
-    pub status: Option<GroupStatus>,
+    /// Its state and its members.
+    pub status: GroupStatus,
     /// The topics that it reads.
     pub topics: BTreeSet<TopicName>,
     /// Unconsumed or unsettled records.
@@ -56,7 +56,7 @@ impl GroupLag {
         Self {
             group: group.clone(),
             is_queue,
-            status: None,
+            status: GroupStatus::default(),
             topics: BTreeSet::new(),
             records: 0,
             age: None,
@@ -92,7 +92,7 @@ struct PartitionReport {
     skipped: SkippedOffsets,
     /// Each queue group's unsettled records, and the age of the oldest one.
     queues: BTreeMap<GroupId, (u64, Option<Duration>)>,
-    /// Each queue group's status. Older nodes omit it.
+    /// Each queue group's status.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     statuses: BTreeMap<GroupId, GroupStatus>,
 }
@@ -190,8 +190,11 @@ impl LagReport {
         let topics: BTreeMap<ShardId, &TopicName> =
             routes.partitions().map(|(topic, _, route)| (route.shard, &topic.name)).collect();
         let lags = self.coordinators.values().flatten().map(|GroupOffsets { group, offsets, status }| {
-            let mut lag =
-                GroupLag { is_partial: offsets.is_none(), status: *status, ..GroupLag::new(group, false) };
+            let mut lag = GroupLag {
+                is_partial: offsets.is_none(),
+                status: status.unwrap_or_default(),
+                ..GroupLag::new(group, false)
+            };
             for &(shard, committed) in offsets.iter().flatten() {
                 lag.topics.extend(topics.get(&shard).copied().cloned());
                 self.add_from(&mut lag, (shard, committed), times, now);
@@ -215,7 +218,7 @@ impl LagReport {
                 for route in &topic.partitions {
                     let report = self.partitions.get(&route.shard);
                     if let Some(status) = report.and_then(|partition| partition.statuses.get(group)) {
-                        lag.status = Some(lag.status.unwrap_or_default().merge(*status));
+                        lag.status = lag.status.merge(*status);
                     }
                     match report.and_then(|partition| partition.queues.get(group)) {
                         Some(&(records, age)) => lag.add(records, age),

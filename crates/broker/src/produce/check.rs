@@ -30,8 +30,6 @@ pub(crate) struct Rules {
     pub max_record_bytes: usize,
     /// Whether a Kafka batch may decompress to any size up to [`limits::BODY_MAX_BYTES`].
     pub allow_large: bool,
-    /// Whether a Kafka record may have more headers than a native one. Older nodes could not read it.
-    pub allow_many_headers: bool,
     /// The codec in which a Kafka batch is stored.
     pub codec: Option<kafka::Codec>,
     /// Whether the records of a native batch lose their own timestamps.
@@ -78,7 +76,6 @@ pub(crate) struct Checked {
 struct Found {
     rules: Rules,
     keyless: Vec<u32>,
-    many_headers: Option<u32>,
     misplaced: Option<(u32, PartitionId)>,
     has_queue_times: bool,
     /// The latest delivery time that the producer has computed.
@@ -116,10 +113,6 @@ impl record::Visit<'_> for Found {
     fn queue_duration(&mut self, index: u32, field: u64, ms: i64) {
         self.has_queue_times = true;
         self.times.insert((index, field), self.rules.now.saturating_add(ms.max(0)));
-    }
-
-    fn many_headers(&mut self, index: u32) {
-        self.many_headers.get_or_insert(index);
     }
 
     fn queue_time(&mut self, index: u32, field: &'static str, time: i64) {
@@ -292,9 +285,6 @@ fn check_kafka(
 ) -> Result<Checked, Error> {
     let mut found = Found { rules, ..Found::default() };
     let summary = kafka::walk_within(body, rules.allow_large, &mut found)?;
-    if let Some(index) = found.many_headers.filter(|_| !rules.allow_many_headers) {
-        return Err(record::WalkError::TooManyHeaders { index }.into());
-    }
     let invalid = match validator {
         Some(validator) => validator.validate(&kafka::to_records(body)?, None)?,
         None => None,

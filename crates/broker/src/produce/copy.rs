@@ -8,8 +8,8 @@
 use super::join::Prepared;
 use super::{Answer, Error, Pending, ProduceTrace, Request, Writer, dedup};
 use flotilla_machine::Append;
+use flotilla_types::TimestampMs;
 use flotilla_types::trace::Carried;
-use flotilla_types::{FeatureLevel, TimestampMs};
 use std::sync::Arc;
 
 impl Writer {
@@ -39,7 +39,7 @@ impl Writer {
             dedup_window_ms: (!ids.is_empty()).then_some(dedup::COPY_WINDOW.as_millis() as u64),
             message_ids: (0..).zip(ids).collect(),
             joins: None,
-            max_timestamp: self.has_level(FeatureLevel::KAFKA).then_some(max_timestamp),
+            max_timestamp: Some(max_timestamp),
             any_sequence: false,
         };
         let journey =

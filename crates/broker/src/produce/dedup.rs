@@ -29,16 +29,11 @@ pub(crate) fn default_window<'a>(records: impl Iterator<Item = &'a NewRecord>) -
     with_id.map(|record| if record.partition.is_some() { FINDABLE_WINDOW } else { DEFAULT_WINDOW }).min()
 }
 
-/// The window of a batch. It has a `default` if the node has built it, and from feature level 17, that node `looks_up` its IDs.
-pub(super) fn window(
-    of_topic: Option<Duration>,
-    default: Option<Duration>,
-    looks_up: bool,
-) -> Option<Duration> {
-    let is_findable = default.is_some_and(|default| looks_up || default == FINDABLE_WINDOW);
+/// The window of a batch. It has a `default` if the node has built it, and that node looks up its IDs.
+pub(super) fn window(of_topic: Option<Duration>, default: Option<Duration>) -> Option<Duration> {
     of_topic
         .or(default)
-        .map(|window| if window == DEFAULT_WINDOW && is_findable { FINDABLE_WINDOW } else { window })
+        .map(|window| if window == DEFAULT_WINDOW && default.is_some() { FINDABLE_WINDOW } else { window })
 }
 
 /// How much longer the partition compares IDs that added partitions would hide, under the default window.

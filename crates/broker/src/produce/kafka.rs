@@ -6,8 +6,7 @@ use bytes::Bytes;
 use flotilla_types::record::kafka;
 use flotilla_types::trace::Carried;
 use flotilla_types::{
-    Batch, Failure, FeatureLevel, PartitionId, ProducerEpoch, Reason, ResourceClass, TopicName,
-    TransactionalId,
+    Batch, Failure, PartitionId, ProducerEpoch, Reason, ResourceClass, TopicName, TransactionalId,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +40,7 @@ impl Writer {
         let KafkaRequest { topic, partition, records, timeout, client_id, transactional_id, waits_for_all } =
             request;
         trace.set_kafka(&topic, partition, client_id);
-        let batch = match self.parse_kafka(&records, transactional_id.is_some()) {
+        let batch = match parse_kafka(&records, transactional_id.is_some()) {
             Ok(batch) => batch,
             Err(error) => {
                 self.metrics.produce_requests.inc();
@@ -62,24 +61,22 @@ impl Writer {
             .await
             .with_tracked(tracked)
     }
+}
 
-    fn parse_kafka(&self, records: &Bytes, has_transactional_id: bool) -> Result<Batch, Error> {
-        let mut batch = kafka::parse(records)?;
-        if batch.header.transactional {
-            let rejected = |failure: Failure| Error::Transaction(Box::new(failure));
-            self.require_level(FeatureLevel::KAFKA_TRANSACTIONS).map_err(rejected)?;
-            if !has_transactional_id {
-                // As in Kafka, no ACL allows a missing id.
-                let message = "the batch is transactional, but the request has no valid transactional id";
-                let denied = Failure::new(Reason::PermissionDenied, message);
-                return Err(rejected(denied.with("resource", ResourceClass::TransactionalId.name())));
-            }
-        }
-        if let Some(stamp) = &mut batch.header.producer {
-            stamp.epoch = ProducerEpoch::from_kafka(stamp.epoch.get() as u16);
-        }
-        Ok(batch)
+fn parse_kafka(records: &Bytes, has_transactional_id: bool) -> Result<Batch, Error> {
+    let mut batch = kafka::parse(records)?;
+    if batch.header.transactional && !has_transactional_id {
+        // As in Kafka, no ACL allows a missing id.
+        let message = "the batch is transactional, but the request has no valid transactional id";
+        let denied = Failure::new(Reason::PermissionDenied, message);
+        return Err(Error::Transaction(Box::new(
+            denied.with("resource", ResourceClass::TransactionalId.name()),
+        )));
     }
+    if let Some(stamp) = &mut batch.header.producer {
+        stamp.epoch = ProducerEpoch::from_kafka(stamp.epoch.get() as u16);
+    }
+    Ok(batch)
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Lets a batch wait until its replicas have time for it. See [`crate::core::admission::window`].
 
 use super::{Error, Writer};
+use crate::core::admission::OVERLOADED_BACKOFF;
 use crate::core::admission::window::{Ticket, Window};
 use flotilla_raft::Shard;
-use flotilla_types::{FeatureLevel, NodeId, TopicId};
+use flotilla_types::{NodeId, TopicId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,7 @@ use std::time::Duration;
 const STALL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Writer {
-    /// Waits for at most `timeout`. Returns no ticket below feature level 17, where the followers' latency is unknown, and
-    /// for the few bytes that a stalled partition may have in flight.
+    /// Waits for at most `timeout`. Returns no ticket for the few bytes that a stalled partition may have in flight.
     pub(super) async fn pace(
         &self,
         (shard, voters): (&Shard, &BTreeSet<NodeId>),
@@ -21,9 +21,6 @@ impl Writer {
         bytes: usize,
         timeout: Duration,
     ) -> Result<Option<Ticket>, Error> {
-        if !self.has_level(FeatureLevel::V0_4) {
-            return Ok(None);
-        }
         let window = self.admission.window(voters);
         if !is_stalled(shard, &window)
             && let Some(ticket) = window.try_enter(topic, bytes)
@@ -59,7 +56,7 @@ impl Writer {
         tokio::time::timeout(timeout * 9 / 10, entered).await.unwrap_or_else(|_| {
             self.metrics.shed("commit_time");
             let why = "its replicas store records more slowly than they are produced; produce less, or check their disks";
-            Err(Error::Behind { why: why.to_owned(), retry_after: self.config.overloaded_retry })
+            Err(Error::Behind { why: why.to_owned(), retry_after: OVERLOADED_BACKOFF })
         })
     }
 }

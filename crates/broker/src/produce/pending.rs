@@ -4,7 +4,7 @@ use super::in_sync::Required;
 use super::session::TrackedBatch;
 use super::stages::Timed;
 use super::{Answer, Error, ProduceTrace, Writer};
-use crate::core::admission::{PartitionPermit, Permit};
+use crate::core::admission::{OVERLOADED_BACKOFF, PartitionPermit, Permit};
 use crate::transactions::lead::JoinTransaction;
 use flotilla_machine::Outcome;
 use flotilla_machine::partitions::Refusal;
@@ -242,10 +242,9 @@ impl InFlight {
                 Err(Error::LeaderMoved(self.writer.routes().hint(leader)))
             }
             Err(ProposeError::Unavailable { why }) => Err(Error::Unavailable(why.to_owned())),
-            Err(error @ ProposeError::Overloaded) => Err(Error::Behind {
-                why: error.to_string(),
-                retry_after: self.writer.config.overloaded_retry,
-            }),
+            Err(error @ ProposeError::Overloaded) => {
+                Err(Error::Behind { why: error.to_string(), retry_after: OVERLOADED_BACKOFF })
+            }
             Err(ProposeError::Stopped) => Err(Error::Unavailable("it is stopped on this node".to_owned())),
             Err(ProposeError::Frozen) => Err(Error::ReadOnly(Box::new(crate::routes::retired_failure()))),
             Err(ProposeError::Broken { why }) => Err(Error::Broken(why)),

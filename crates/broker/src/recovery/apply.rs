@@ -18,7 +18,7 @@ use crate::core::control::{ControllerLeader, Error, Version, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, DECLARED_LOST, placeholder_store};
 use flotilla_raft::Override;
-use flotilla_types::{FeatureLevel, LogId, LogIndex, NodeId, ShardId, StoreId, Term};
+use flotilla_types::{LogId, LogIndex, NodeId, ShardId, StoreId, Term};
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -128,9 +128,6 @@ impl RecoveryManager {
             };
             return Err(Error::Refused(format!("plan {id} is outdated: {why}")));
         }
-        if plan.controller.is_none() {
-            self.core.require_level(FeatureLevel::GENERATIONS).map_err(Error::remote)?;
-        }
         Ok(plan)
     }
 
@@ -183,7 +180,7 @@ impl RecoveryManager {
                     Amendment { forget_ids: true, ..Amendment::default() }
                 } else {
                     let created_at = routes.of_shard(*shard).map_or(0, |(topic, ..)| topic.created_at);
-                    let new_history = (routes.level >= FeatureLevel::V0_4).then_some(created_at);
+                    let new_history = Some(created_at);
                     Amendment { new_history, ..plan.amendments.get(shard).cloned().unwrap_or_default() }
                 };
                 requests.push(request(*shard, source, amendment, true));
@@ -201,6 +198,16 @@ impl RecoveryManager {
             tracing::warn!("{error}");
         }
         Ok(())
+    }
+
+    /// Recovers like the releases before 0.4.0, after which the partition `shard` reuses its lost offsets.
+    #[cfg(test)]
+    pub(crate) async fn recover_without_new_history(&self, lost: &BTreeSet<NodeId>, shard: ShardId) {
+        let mut plan = self.create_plan(lost).await.unwrap();
+        let (term, Source { node, last }) = (plan.term(), plan.sources.forced.remove(&shard).unwrap());
+        let amendment = plan.amendments.remove(&shard).unwrap_or_default();
+        self.apply_plan(&plan).await.unwrap();
+        self.send(node, ForceReplica { shard, last, term, amendment, lead: true }).await.unwrap();
     }
 
     /// Ensures that no lost replica can take part in consensus again.

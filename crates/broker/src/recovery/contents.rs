@@ -11,9 +11,7 @@ use flotilla_raft::{Replayed, Shard};
 use flotilla_store::{ChunkError, Chunks, ReadError, Store};
 use flotilla_types::chunk::Seek;
 use flotilla_types::limits::TRANSACTION_TIMEOUT_MAX_MS;
-use flotilla_types::{
-    Chunk, FeatureLevel, GroupId, IndexRow, Offset, PartitionId, ShardId, TimestampMs, TopicId,
-};
+use flotilla_types::{Chunk, GroupId, IndexRow, Offset, PartitionId, ShardId, TimestampMs, TopicId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -76,7 +74,7 @@ declare_request! {
             let committed = is_forced.then(|| shard.progress().high_watermark);
             recovery.inspect(&shard, is_forced, |state, _| {
                 contents.add(id, state, committed);
-                if is_forced && recovery.core.has_level(FeatureLevel::COMPACTION) {
+                if is_forced {
                     contents.sealed.extend(SealedExtent::of(&shard, state).map(|extent| (id, extent)));
                 }
             })?;

@@ -7,9 +7,8 @@ use crate::routes::log_name;
 use flotilla_machine::controller::{Controller, NodeState, ReplicaSet};
 use flotilla_raft::Shard;
 use flotilla_store::ReplicaRecord;
-use flotilla_types::error::Describe;
 use flotilla_types::{
-    LogId, LogIndex, NodeId, PartitionId, Reason, ReplicaId, ShardId, StoreId, Term, TopicId, TopicName,
+    LogId, LogIndex, NodeId, PartitionId, ReplicaId, ShardId, StoreId, Term, TopicId, TopicName,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -151,11 +150,8 @@ impl RecoveryManager {
         let requests: Vec<_> = nodes.into_iter().map(|node| (node, SurveyReplicas)).collect();
         let mut surveys = BTreeMap::new();
         for (node, response) in self.core.gather(self, STEP_TIMEOUT, requests).await.results() {
-            let survey = response.map_err(|error| match error.describe().reason {
-                Reason::InvalidArgument => Error::Refused(format!(
-                    "node {node} runs a build without forced recovery: upgrade it first"
-                )),
-                _ => Error::Refused(format!("node {node} did not report its replicas: {error}")),
+            let survey = response.map_err(|error| {
+                Error::Refused(format!("node {node} did not report its replicas: {error}"))
             })?;
             if let Some(running) = survey.connected.intersection(lost).next() {
                 return Err(still_running(*running, node));

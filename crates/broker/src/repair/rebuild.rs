@@ -12,7 +12,7 @@ use crate::forward::{Component, Retry, Wire, declare_request};
 use flotilla_machine::controller::Command;
 use flotilla_raft::BrokenCause;
 use flotilla_store::ReplicaRecord;
-use flotilla_types::{FeatureLevel, LogIndex, Monotonic, Mutant, NodeId, ReplicaId, ShardId, planted};
+use flotilla_types::{LogIndex, Monotonic, Mutant, NodeId, ReplicaId, ShardId, planted};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -93,7 +93,7 @@ impl Repairer {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             self.clear_started();
-            if !self.config.rebuild_damaged || self.require_level(FeatureLevel::NODES).is_err() {
+            if !self.config.rebuild_damaged {
                 continue;
             }
             let due = schedule.due(&self.damaged_replicas(), self.clock.monotonic());

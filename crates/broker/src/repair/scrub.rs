@@ -162,7 +162,6 @@ impl Repairer {
     }
 
     fn jobs_position(&self, shard: ShardId, from: u64) -> Option<Position> {
-        // An older node could not read the position, but it has no replicated rows either.
         let next = self.shard(shard).and_then(|shard| jobs::next_id(&shard, from));
         next.map(|next| Position::Jobs { next }).or_else(|| self.chunk_position(shard, Offset(0)))
     }

@@ -368,7 +368,7 @@ async fn the_background_scrub_keeps_its_schedule_across_restarts() {
     fixture.cluster.until("the first scrub", |cluster| scrubs(cluster) == 1).await;
     fixture.assert_repaired("the first scrub").await;
 
-    let saved = fixture.cluster.broker(node).scrub_progress().unwrap();
+    let saved = fixture.cluster.broker(node).scrub_progress();
     assert_ne!(saved, ScrubProgress::default());
     fixture.restart(node).await;
     fixture.cluster.broker(node).restore_scrub_progress(saved);

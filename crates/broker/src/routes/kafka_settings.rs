@@ -44,8 +44,7 @@ impl Native {
         SETTINGS.iter().find(|setting| setting.name == name).expect("released settings are never removed")
     }
 
-    /// Whether the value is written as a label, which the broker moves to the setting once the topic is compacted. It can
-    /// therefore be set below the feature level of the setting.
+    /// Whether the value is written as a label, which the broker moves to the setting once the topic is compacted.
     pub fn is_deferred(self) -> bool {
         matches!(self, Self::TombstoneRetention | Self::MinCompactionLag)
     }

@@ -150,9 +150,13 @@ fn an_updated_table_equals_a_rebuilt_one() {
                 (placed.shard, placed.replicas.clone(), NodeId(1 + random.below(2) as u32));
             let command = match random.below(12) {
                 0 => Intent::DeleteTopic { topic: topic.id },
-                1 | 2 => {
-                    Intent::AddPartitions { topic: topic.id, from: count, placement: vec![vec![node]; 2] }
-                }
+                1 | 2 => Intent::GrowTopic {
+                    topic: topic.id,
+                    from: count,
+                    placement: vec![vec![node]; 2],
+                    now: 0,
+                    until: 0,
+                },
                 3 => {
                     let labels = [("step".to_owned(), step.to_string())].into();
                     Intent::UpdateTopic { topic: topic.id, config: topic.config.clone(), labels }

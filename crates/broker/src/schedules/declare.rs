@@ -1,15 +1,15 @@
 //! Validates the declaration of a schedule, and creates or replaces the schedule.
 
 use super::rule::{Rule, check_duration};
-use super::{CreateSchedule, PutSchedule, ScheduleInfo, ScheduleSpec, Scheduler};
+use super::{PutSchedule, ScheduleInfo, ScheduleSpec, Scheduler};
 use super::{definition, describe, record, upcoming};
 use crate::context::Context;
 use crate::core::control::{Error, find_topic};
-use crate::forward::{Component, RequestError};
+use crate::forward::Component;
 use flotilla_machine::controller::{Refusal, Schedule};
 use flotilla_types::schedule::{NAME_HEADER, ScheduleOptions, TIME_HEADER};
 use flotilla_types::text::abbreviate;
-use flotilla_types::{FeatureLevel, LogIndex, name};
+use flotilla_types::{LogIndex, name};
 use std::sync::Arc;
 
 /// The limit on the key, the value and the headers of a schedule's record together.
@@ -35,17 +35,14 @@ impl Scheduler {
         validate_only: bool,
     ) -> Result<ScheduleInfo, Error> {
         let core = &self.core;
-        let level = if spec.expire_after.is_some() { FeatureLevel::V0_3 } else { FeatureLevel::V0_2 };
-        core.require_level(level).map_err(Error::remote)?;
         check_spec(spec)?;
         core.freshen().await?;
-        let (has_options, now) = (core.has_level(FeatureLevel::V0_3), core.clock.wall());
+        let now = core.clock.wall();
         let same_rule = old.as_ref().filter(|old| old.definition.recurrence == spec.recurrence);
         let options = ScheduleOptions {
             expire_after: spec.expire_after,
             follows_key: spec.key.is_some() && spec.partition.is_none(),
-            is_debian_cron: same_rule
-                .map_or(has_options, |old| old.options.unwrap_or_default().is_debian_cron),
+            is_debian_cron: same_rule.is_none_or(|old| old.options.unwrap_or_default().is_debian_cron),
         };
         let rule = Rule::parse(&spec.recurrence, options)?;
         let never = || Error::invalid("cron", spec.recurrence.to_string(), "but no date matches it");
@@ -88,12 +85,8 @@ impl Scheduler {
         }
         let (name, topic) = (spec.name.clone(), topic.id);
         let request = (u128::from(core.random.bits()) << 64) | u128::from(core.random.bits());
-        if has_options {
-            let replaces = old.map(|old| old.request);
-            self.call_for(context, PutSchedule { spec, topic, creator, options, request, replaces }).await?;
-        } else {
-            self.call_for(context, CreateSchedule { spec, topic, creator, request }).await?;
-        }
+        let replaces = old.map(|old| old.request);
+        self.call_for(context, PutSchedule { spec, topic, creator, options, request, replaces }).await?;
         self.find(&name).await
     }
 }

@@ -16,7 +16,7 @@ use flotilla_machine::controller::{
 };
 use flotilla_types::schedule::ScheduleOptions;
 use flotilla_types::text::abbreviate;
-use flotilla_types::{FeatureLevel, LogIndex, Permission, Principal, Resource, TimestampMs};
+use flotilla_types::{LogIndex, Permission, Principal, Resource, TimestampMs};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::collections::{BTreeSet, VecDeque};
@@ -116,7 +116,7 @@ impl Scheduler {
             {
                 let is_due = |schedule: &&Schedule| {
                     schedule.progress.next.is_some_and(|next| next <= now)
-                        || must_move(state, &name, schedule, now)
+                        || follow_key(state, &name, schedule, now).is_some()
                 };
                 let found =
                     all.get(&name).filter(is_due).and_then(|schedule| with_spec(state, &name, schedule));
@@ -142,7 +142,7 @@ impl Scheduler {
             read_state(&controller, |state| state.schedules().get(&spec.name) == Some(schedule))?;
         let now = core.clock.wall();
         let moved = read_state(&controller, |state| follow_key(state, &spec.name, schedule, now))?;
-        if let Some(put) = moved.filter(|_| is_current && core.has_level(FeatureLevel::V0_3)) {
+        if let Some(put) = moved.filter(|_| is_current) {
             return core.command(Command::PutSchedule(put)).await.map(drop);
         }
         let is_read_only = core.routes().topics.get(&spec.topic).is_some_and(|topic| topic.is_read_only());
@@ -191,10 +191,6 @@ impl Scheduler {
     }
 }
 
-fn must_move(state: &Controller, name: &str, schedule: &Schedule, now: TimestampMs) -> bool {
-    state.level() >= FeatureLevel::V0_3 && follow_key(state, name, schedule, now).is_some()
-}
-
 /// The change that keeps a schedule in the partition of its key, if one is needed and safe at `now`.
 fn follow_key(
     state: &Controller,
@@ -205,7 +201,7 @@ fn follow_key(
     let (stored, hashed) = (schedule.definition.partition, key_partition(state, &schedule.definition)?);
     let (next, request) = (schedule.progress.next, schedule.request);
     let (partition, options) = match schedule.options {
-        // Schedules from below feature level 16 do not record whether their partition was explicit.
+        // The schedules that release 0.2.0 stored do not record whether their partition was explicit.
         None => (stored, ScheduleOptions { follows_key: stored == hashed, ..ScheduleOptions::default() }),
         Some(options) if options.follows_key && stored != hashed && next.is_none_or(|next| next > now) => {
             (hashed, options)

@@ -9,7 +9,7 @@ use crate::queue::{Pull, Side};
 use crate::testing::{Cluster, Node, administrator, config, context, create};
 use flotilla_testkit::until;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, LevelRange, NodeId, Principal, Reason, record as records};
+use flotilla_types::{FeatureLevel, GroupId, LevelRange, NodeId, Principal, Reason, record as records};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -191,27 +191,19 @@ async fn a_schedule_follows_its_key_but_finishes_a_due_run_in_the_former_partiti
 }
 
 #[tokio::test(start_paused = true)]
-async fn schedules_from_level_15_keep_their_times_and_follow_their_keys() {
-    let mut cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::V0_2)); 3], |config| {
-        config.finalize_delay = SECOND;
-    })
-    .await;
-    cluster
-        .until("level 15", |cluster| {
-            cluster.brokers().all(|broker| broker.core.has_level(FeatureLevel::V0_2))
-        })
-        .await;
-    let (broker, sundays) = (cluster.broker(NodeId(1)), cron("0 3 1-7 * */7"));
-    broker.create_topic(&context(), create("jobs")).await.unwrap();
-    let refused = broker.replace_schedule(&context(), &sundays, false).await.unwrap_err();
-    assert_eq!(refused.describe().reason, Reason::UnsupportedVersion);
-    let before = broker.create_schedule(&context(), &sundays, false).await.unwrap().upcoming;
-    broker.create_schedule(&context(), &keyed("old"), false).await.unwrap();
-    for id in cluster.ids() {
-        cluster.restart(id, LevelRange::SUPPORTED).await;
+async fn schedules_without_options_keep_their_times_and_follow_their_keys() {
+    let (node, sundays) = (start().await, cron("0 3 1-7 * */7"));
+    let (broker, mut before) = (&node.broker, Vec::new());
+    // As release 0.2.0 stored them.
+    for spec in [keyed("old"), sundays.clone()] {
+        let (name, topic) = (spec.name.clone(), broker.routes().topics[&spec.topic].id);
+        let rule = Rule::parse(&spec.recurrence, ScheduleOptions::default()).unwrap();
+        let next = rule.first(broker.core.clock.wall());
+        before = upcoming(&rule, next);
+        let definition = Arc::new(definition(spec, topic, context().principal.to_string()));
+        broker.core.command(Command::CreateSchedule { name, definition, next, request: 1 }).await.unwrap();
     }
-    let broker = cluster.broker(NodeId(1));
-    until("the migration", async || broker.scheduler.find_replaced("old").await.ok()??.1.options).await;
+    until("the options", async || broker.scheduler.find_replaced("old").await.ok()??.1.options).await;
     let edited = ScheduleSpec { value: None, ..sundays.clone() };
     assert_eq!(broker.replace_schedule(&context(), &edited, false).await.unwrap().upcoming, before);
     let monthly = ScheduleSpec { name: "monthly".to_owned(), ..sundays };

@@ -8,13 +8,11 @@ mod records;
 use super::*;
 use crate::Broker;
 use crate::admin::{CreateTopic, Rule, UpdateTopic};
-use crate::testing::{Cluster, Node, administrator, config, context, create};
+use crate::testing::{Cluster, Node, administrator, config, context};
 use flotilla_types::error::Describe;
 use flotilla_types::schema::{SchemaReference, SubjectSetting};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{
-    LevelRange, NodeId, SchemaCheck, SchemaId, SchemaReason, SchemaVersion, SubjectName, TopicName,
-};
+use flotilla_types::{NodeId, SchemaCheck, SchemaId, SchemaReason, SchemaVersion, SubjectName, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -62,10 +60,6 @@ fn rule(principal: &str, operations: &str, resource: &str) -> Rule {
 }
 
 async fn register(broker: &Broker, schema: NewSchema) -> Result<SchemaInfo, Failure> {
-    // A new cluster raises its feature level shortly after it starts.
-    while broker.core.require_level(FeatureLevel::SCHEMAS).is_err() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
     broker.register_schema(&context(), request(schema)).await.map_err(|error| error.describe())
 }
 
@@ -147,27 +141,6 @@ async fn invalid_schemas_are_refused_with_the_cause() {
     ] {
         let failure = register(&node.broker, schema).await.unwrap_err();
         assert!(failure.reason == Reason::InvalidArgument && failure.message.contains(expected), "{failure}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn nothing_is_stored_below_the_feature_level() {
-    let (old, new) = (Some(LevelRange::up_to(FeatureLevel::ROLLOUT)), Some(LevelRange::SUPPORTED));
-    let cluster = Cluster::start_builds(&[new, old, old], |_| ()).await;
-    let (broker, caller) = (cluster.broker(NodeId(1)), administrator());
-    let topic = CreateTopic { config: requiring("a", None), ..create("t") };
-    for error in [
-        broker.register_schema(&caller, request(money())).await.unwrap_err(),
-        broker
-            .update_subject(&caller, UpdateSubject { subject: None, settings: Vec::new() })
-            .await
-            .unwrap_err(),
-        broker.list_subjects(&caller, ListSchemas::default()).await.unwrap_err(),
-        broker.create_topic(&caller, topic).await.unwrap_err(),
-        broker.grant(&caller, rule("billing", "read", "subject:a")).await.unwrap_err(),
-        broker.revoke(&caller, rule("billing", "read", "subject:a")).await.unwrap_err(),
-    ] {
-        assert_eq!(error.describe().reason, Reason::UnsupportedVersion, "{error}");
     }
 }
 

@@ -68,14 +68,6 @@ impl Forward for Calls {
             let unreachable = || ForwardError::Unreachable { node: to, why: "not connected".to_owned() };
             let broker = broker.ok_or_else(unreachable)?;
             let name = Message::parse(&request).unwrap().name.to_string();
-            assert!(
-                !["UpdateFeatures", "Clock", "ResetLogTime"].contains(&name.as_str())
-                    || broker
-                        .core
-                        .serving()
-                        .is_ok_and(|serving| serving.store.level().supported() != LevelRange::BASE),
-                "a build from before feature levels cannot decode this call"
-            );
             if self.net.raft.is_silent(self.from, to) {
                 return std::future::pending().await;
             }

@@ -1,12 +1,11 @@
 //! Calls about transactions, as clients make them, by way of any node.
 
 use super::lead::{AbortTransaction, EndTransaction, GetTransaction, Producer, check_timeout};
-use super::{Error, Holder, InitProducer, Transaction, TransactionCoordinator, TransactionState};
+use super::{Error, Holder, InitProducer, Transaction, TransactionCoordinator};
 use crate::context::Context;
-use crate::forward::{Component, RequestError};
-use flotilla_machine::transactions::Refusal;
+use crate::forward::Component;
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, ProducerEpoch, ProducerId, TransactionalId};
+use flotilla_types::{ProducerEpoch, ProducerId, TransactionalId};
 
 impl TransactionCoordinator {
     pub async fn init_transactional(
@@ -45,18 +44,8 @@ impl TransactionCoordinator {
         &self,
         context: &Context,
         id: TransactionalId,
-        mut only: Option<(ProducerId, ProducerEpoch)>,
+        only: Option<(ProducerId, ProducerEpoch)>,
     ) -> Result<Transaction, Error> {
-        // Below this level, the comparison and the abort are separate steps.
-        if !self.has_level(FeatureLevel::KAFKA_GROUPS)
-            && let Some((producer, epoch)) = only.take()
-        {
-            let found = self.get_transaction(context, id.clone()).await?;
-            if (found.state, found.producer, found.epoch) != (TransactionState::Ongoing, producer, epoch) {
-                return self
-                    .counted_transaction(Err(Error::remote(Refusal::NotOpen { id, epoch }.describe())));
-            }
-        }
         let aborted = self
             .counted_transaction(self.call_for(context, AbortTransaction { id: id.clone(), only }).await)?;
         tracing::warn!(%id, producer = %aborted.producer, client = %context.client, "transaction aborted by an operator");

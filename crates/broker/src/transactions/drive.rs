@@ -14,7 +14,7 @@ use crate::telemetry::metrics::CauseLabel;
 use flotilla_machine::transactions::{Answer as Decided, Change, Command, Decision, State};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Begun, SpanIds, SpanKind};
-use flotilla_types::{FeatureLevel, GroupId, Mutant, NodeId, ShardId, TransactionalId, planted};
+use flotilla_types::{GroupId, Mutant, NodeId, ShardId, TransactionalId, planted};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -201,7 +201,7 @@ impl TransactionCoordinator {
                 tokio::join!(self.tell_partitions(decision, partitions), self.tell_groups(decision, groups))
             };
             let (partitions, groups) = traced(call.clone(), tell).await;
-            if partitions.len() + groups.len() == members && self.has_level(FeatureLevel::V0_3) {
+            if partitions.len() + groups.len() == members {
                 self.local.waiters.offer(id, decision).await;
                 if look(&coordinator, |all| all.get(id)?.decision()).ok().flatten() != Some(decision) {
                     return;

@@ -81,7 +81,6 @@ declare_request! {
     /// An operator's abort. Without an epoch, a retry could abort the producer's next transaction.
     struct AbortTransaction {
         id: TransactionalId,
-        /// Set only from feature level 11 on, because older nodes ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         only: Option<(ProducerId, ProducerEpoch)>,
     }

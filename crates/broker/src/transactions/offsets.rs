@@ -16,7 +16,6 @@ impl TransactionCoordinator {
         add: TransactionOffsets,
     ) -> Result<Vec<PartitionFailure>, Error> {
         let TransactionOffsets { holder, offsets } = add;
-        self.require_id_levels(offsets.member.as_ref().map(|(member, _)| member.level()))?;
         let groups = vec![offsets.group.clone()];
         let join = JoinTransaction { holder: holder.clone(), partitions: Vec::new(), groups };
         self.counted_transaction(self.call_for(context, join.clone()).await)?;

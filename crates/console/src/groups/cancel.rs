@@ -71,11 +71,10 @@ impl Action for CancelRecords {
 impl CancelRecords {
     async fn all_pages(&self, request: &Request, validate_only: bool) -> Result<CancelPage, Error> {
         let mut jobs = JobSelection { validate_only, ..self.0.clone() };
-        let mut total = CancelPage { covers_leased: true, ..CancelPage::default() };
+        let mut total = CancelPage::default();
         loop {
             let page = request.broker.cancel_records(&request.context, &jobs).await?;
             total.counts.add(page.counts);
-            total.covers_leased &= page.covers_leased;
             if page.next_page_token.is_empty() {
                 return Ok(total);
             }
@@ -86,9 +85,8 @@ impl CancelRecords {
 
 fn warnings(found: &CancelPage) -> impl Iterator<Item = String> + use<> {
     let reasons = [
-        (found.counts.leased, "held by a worker", found.covers_leased),
-        (found.counts.pending_commit, "settled in an open transaction", found.covers_leased),
-        (found.counts.replayed, "replayed from the dead letters", false),
+        (found.counts.leased, "held by a worker", true),
+        (found.counts.pending_commit, "settled in an open transaction", true),
         (found.counts.archiving, "on the way to the dead letters", false),
     ];
     reasons.into_iter().filter(|(count, ..)| *count > 0).map(|(count, reason, is_covered)| {

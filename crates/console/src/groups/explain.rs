@@ -113,7 +113,6 @@ fn advice(name: &str) -> (Tone, &'static str) {
             Warning,
             "Check why the job's workers crashed. Use a longer lease, add a worker, or cancel the job.",
         ),
-        cause::LOG_ORDER => (Warning, "Add workers, or cancel part of the backlog."),
         cause::SCHEDULE_FAILING => (Warning, "Fix the cause, or pause the schedule."),
         cause::RESTORING => (Warning, "Check the restored records, and finish the restore."),
         cause::UNASSIGNED => {

@@ -8,7 +8,7 @@ use crate::request::Request;
 use crate::response::Response;
 use crate::topic_page::{self, TOPIC};
 use crate::ui::{self, Column, Page, Tone};
-use flotilla_broker::monitor::{Activity, GroupLag, GroupLags};
+use flotilla_broker::monitor::{GroupLag, GroupLags};
 use flotilla_types::{TimestampMs, TopicName, shell};
 use maud::{Markup, Render, html};
 
@@ -18,7 +18,7 @@ const TYPES: [(&str, &str, Option<bool>); 3] =
     [("all", "All", None), ("consumer", "Consumer", Some(false)), ("queue", "Queue", Some(true))];
 const KEYS: [SortKey<GroupLag>; 4] = [
     ("name", |a, b| a.group.cmp(&b.group)),
-    ("state", |a, b| activity(a).cmp(&activity(b))),
+    ("state", |a, b| a.status.activity.cmp(&b.status.activity)),
     ("lag", |a, b| a.records.cmp(&b.records)),
     ("time", |a, b| a.age.cmp(&b.age)),
 ];
@@ -44,16 +44,6 @@ pub(crate) async fn of_topic(request: &Request) -> Result<Response, Error> {
     let groups = panel(request, &listing, &lags, Some(&topic.name))?;
     let body = html! { (listing.search(topic_page::GROUPS, SEARCH_LABEL, &[TOPIC, TYPE])) (ui::live("groups", groups)) };
     Ok(topic_page::page(request, &topic, topic_page::GROUPS, body).into())
-}
-
-fn activity(lag: &GroupLag) -> Option<Activity> {
-    lag.status.map(|status| status.activity)
-}
-
-fn state(lag: &GroupLag, now: TimestampMs) -> (Tone, &'static str) {
-    lag.status.map_or((Tone::Neutral, "Node needs an upgrade"), |status| {
-        group_page::state(status, lag.is_queue, now)
-    })
 }
 
 fn figures(lags: &GroupLags) -> Markup {
@@ -118,13 +108,14 @@ fn panel(
 }
 
 fn search_text(lag: &GroupLag, now: TimestampMs) -> String {
+    let (_, state) = group_page::state(lag.status, lag.is_queue, now);
     let words: Vec<&str> =
-        lag.topics.iter().map(TopicName::as_str).chain([lag.group.as_str(), state(lag, now).1]).collect();
+        lag.topics.iter().map(TopicName::as_str).chain([lag.group.as_str(), state]).collect();
     words.join(" ")
 }
 
 fn row(lag: &GroupLag, most: u64, now: TimestampMs, topics: impl Render) -> Markup {
-    let (tone, label) = state(lag, now);
+    let (tone, label) = group_page::state(lag.status, lag.is_queue, now);
     let (share, records) = (lag.records as f64 / most as f64, partial::count(lag.records, lag.is_partial));
     html! {
         tr data-key=(lag.group.as_str()) {
@@ -132,32 +123,9 @@ fn row(lag: &GroupLag, most: u64, now: TimestampMs, topics: impl Render) -> Mark
             td { (ui::badge(tone, label)) }
             td.number.lag { (ui::meter("Share of the largest lag", share, Tone::Neutral, records)) }
             td.number { (partial::age(lag.age, lag.is_partial)) }
-            td.number { @if let Some(status) = lag.status { (ui::number(status.members)) } @else { (ui::missing()) } }
+            td.number { (ui::number(lag.status.members)) }
             td { (ui::tag(if lag.is_queue { "queue" } else { "consumer" })) }
             td.wrap.muted { (topics) }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use flotilla_types::GroupId;
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn a_group_from_an_older_node_has_a_lag_but_no_state() {
-        let lag = GroupLag {
-            group: GroupId::new("billing").unwrap(),
-            is_queue: false,
-            status: None,
-            topics: BTreeSet::new(),
-            records: 1_200,
-            age: None,
-            is_partial: false,
-        };
-        let html = row(&lag, lag.records, 0, "").into_string();
-        assert!(html.contains("Node needs an upgrade") && html.contains("1,200"), "{html}");
-        assert!(!html.contains(">0<"), "the number of members is unknown: {html}");
     }
 }

@@ -14,13 +14,8 @@ pub(super) const LAYOUT: &[Field] =
 /// The Kafka release whose behavior the listener follows, as the broker config `inter.broker.protocol.version`. Tools
 /// enable their functions by it, or by the level of `metadata.version`.
 pub(crate) const KAFKA_VERSION: &str = "4.3-IV0";
-/// The name and the level of each feature, and an API that it requires. `transaction.version` is absent, so that clients
-/// do not use KIP-890.
-const FEATURES: [(&str, i16, ApiKey); 3] = [
-    ("group.version", 1, ApiKey::ConsumerGroupHeartbeat),
-    ("metadata.version", 30, ApiKey::Metadata),
-    ("share.version", 1, ApiKey::ShareGroupHeartbeat),
-];
+/// The name and the level of each feature. `transaction.version` is absent, so that clients do not use KIP-890.
+const FEATURES: [(&str, i16); 3] = [("group.version", 1), ("metadata.version", 30), ("share.version", 1)];
 const FEATURES_SINCE: i16 = 3;
 
 /// A request in an unknown version. The response has version 0, so that the client can choose another (KIP-511).
@@ -51,8 +46,7 @@ fn supported(call: &Call<'_>) -> ApiVersionsResponse {
             .with_min_version(min)
             .with_max_version(*api.versions.end())
     };
-    let enabled = APIS.iter().filter(|api| call.service.broker.has_level(api.level));
-    let mut response = ApiVersionsResponse::default().with_api_keys(enabled.map(advertise).collect());
+    let mut response = ApiVersionsResponse::default().with_api_keys(APIS.iter().map(advertise).collect());
     if call.version >= FEATURES_SINCE {
         add_features(&mut response);
     }
@@ -61,15 +55,13 @@ fn supported(call: &Call<'_>) -> ApiVersionsResponse {
 
 /// Each feature has one level, because older Java clients refuse a range that starts at 0.
 fn add_features(response: &mut ApiVersionsResponse) {
-    for (name, level, api) in FEATURES {
-        if response.api_keys.iter().any(|advertised| advertised.api_key == api as i16) {
-            let supported = SupportedFeatureKey::default().with_name(name.into());
-            response.supported_features.push(supported.with_min_version(level).with_max_version(level));
-            let finalized = FinalizedFeatureKey::default().with_name(name.into());
-            response
-                .finalized_features
-                .push(finalized.with_min_version_level(level).with_max_version_level(level));
-        }
+    for (name, level) in FEATURES {
+        let supported = SupportedFeatureKey::default().with_name(name.into());
+        response.supported_features.push(supported.with_min_version(level).with_max_version(level));
+        let finalized = FinalizedFeatureKey::default().with_name(name.into());
+        response
+            .finalized_features
+            .push(finalized.with_min_version_level(level).with_max_version_level(level));
     }
     // Features are only added, so their number orders the responses of different nodes.
     response.finalized_features_epoch = response.finalized_features.len() as i64;

@@ -1,4 +1,4 @@
-//! CreateAcls: allows and denies operations, in one commit from feature level 16.
+//! CreateAcls: allows and denies operations, in one commit.
 
 use crate::acls::{Binding, DENY, WILDCARD, invalid};
 use crate::admin::{self, Changes};
@@ -7,7 +7,7 @@ use crate::errors::{Code, Error};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use flotilla_types::access::{Acl, AclChanges};
-use flotilla_types::{FeatureLevel, Permission, Resource};
+use flotilla_types::{Permission, Resource};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
@@ -27,8 +27,8 @@ impl Handler for CreateAclsRequest {
     async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut changes = Changes::new(&call, 0);
         let mut response = CreateAclsResponse::default().with_throttle_time_ms(call.throttle_ms());
-        let results = match authorize(&call, "grant").await {
-            Ok(level) => create(&call, &mut changes, &self.creations, level).await,
+        let results = match authorize(&call, "grant") {
+            Ok(()) => create(&call, &mut changes, &self.creations).await,
             Err(error) => vec![Err(error); self.creations.len()],
         };
         for result in results {
@@ -41,15 +41,13 @@ impl Handler for CreateAclsRequest {
     }
 }
 
-/// Authorizes a change of ACLs, and returns the current feature level. `action` names a denial in the audit log.
-pub(super) async fn authorize(call: &Call<'_>, action: &'static str) -> Result<FeatureLevel, Error> {
+/// Authorizes a change of ACLs. `action` names a denial in the audit log.
+pub(super) fn authorize(call: &Call<'_>, action: &'static str) -> Result<(), Error> {
     admin::require_authentication(call)?;
     let broker = &call.service.broker;
     let permitted =
         broker.authorize_change(&call.context, action, Permission::AlterAccess, Resource::CLUSTER);
-    permitted.map_err(|denied| admin::cluster_error(&denied, Code::InvalidRequest))?;
-    let routes = broker.current_routes().await;
-    Ok(routes.map_err(|error| admin::cluster_error(&error, Code::InvalidRequest))?.level)
+    permitted.map_err(|denied| admin::cluster_error(&denied, Code::InvalidRequest))
 }
 
 pub(super) async fn commit(
@@ -67,29 +65,23 @@ async fn create(
     call: &Call<'_>,
     changes: &mut Changes<'_>,
     creations: &[AclCreation],
-    level: FeatureLevel,
 ) -> Vec<Result<(), Error>> {
-    let parsed: Vec<Result<Acl, Error>> = creations.iter().map(|creation| parse(creation, level)).collect();
+    let parsed: Vec<Result<Acl, Error>> = creations.iter().map(parse).collect();
     // Without the DENY, the other ACLs would allow more than the caller intends.
     let lacks_deny =
         creations.iter().zip(&parsed).any(|(creation, acl)| creation.permission_type == DENY && acl.is_err());
-    let batch_size = if level >= FeatureLevel::V0_3 { usize::MAX } else { 1 };
-    let mut results = Vec::new();
-    for batch in parsed.chunks(batch_size) {
-        let valid: Vec<Acl> = batch.iter().flatten().cloned().collect();
-        let committed = if lacks_deny {
-            Err(invalid("a DENY of this request was refused, so none of its ACLs was created"))
-        } else if valid.is_empty() {
-            Ok(())
-        } else {
-            commit(call, changes, AclChanges::adding(valid)).await
-        };
-        results.extend(batch.iter().map(|acl| acl.as_ref().map_err(Error::clone).and(committed.clone())));
-    }
-    results
+    let valid: Vec<Acl> = parsed.iter().flatten().cloned().collect();
+    let committed = if lacks_deny {
+        Err(invalid("a DENY of this request was refused, so none of its ACLs was created"))
+    } else if valid.is_empty() {
+        Ok(())
+    } else {
+        commit(call, changes, AclChanges::adding(valid)).await
+    };
+    parsed.into_iter().map(|acl| acl.and(committed.clone())).collect()
 }
 
-fn parse(creation: &AclCreation, level: FeatureLevel) -> Result<Acl, Error> {
+fn parse(creation: &AclCreation) -> Result<Acl, Error> {
     let host = creation.host.as_str();
     if host != WILDCARD {
         return Err(invalid(format!(
@@ -104,5 +96,5 @@ fn parse(creation: &AclCreation, level: FeatureLevel) -> Result<Acl, Error> {
         operation: creation.operation,
         permission_type: creation.permission_type,
     };
-    binding.to_acl(level)
+    binding.to_acl()
 }

@@ -2,7 +2,6 @@
 
 use crate::admin::{self, Changes};
 use crate::call::{Call, Handler, Reply};
-use crate::configs::check_level;
 use crate::configs::topic::{self, Change};
 use crate::errors::{Code, Error};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
@@ -108,7 +107,6 @@ fn parse(call: &Call<'_>, requested: &CreatableTopic, validate_only: bool) -> Re
     }
     let defaults = &call.service.broker.routes().topic_defaults;
     let edit = topic::edit(&TopicSettings::default(), &BTreeMap::new(), &configs, defaults)
-        .and_then(|edit| check_level(call, edit))
         .map_err(|why| Error::new(Code::InvalidConfig, why))?;
     let replication_factor =
         count("replication factor", requested.replication_factor.into(), REPLICATION_MAX)

@@ -9,7 +9,6 @@ use crate::errors::Error;
 use crate::guard::Kind::Structs;
 use crate::guard::{Field, field};
 use flotilla_broker::admin::ACL_CHANGES_MAX;
-use flotilla_types::FeatureLevel;
 use flotilla_types::access::{Acl, AclChanges};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
@@ -28,12 +27,12 @@ impl Handler for DeleteAclsRequest {
         let mut response = DeleteAclsResponse::default().with_throttle_time_ms(call.throttle_ms());
         let state = load(&call).await;
         let selections = match &state {
-            Ok((all, _)) => select(&self.filters, all),
+            Ok(all) => select(&self.filters, all),
             Err(error) => vec![Err(error.clone()); self.filters.len()],
         };
         let matched: BTreeSet<&Binding> = selections.iter().flatten().flatten().copied().collect();
         let outcomes = match &state {
-            Ok((all, level)) => delete(&call, &mut changes, all, matched, *level).await,
+            Ok(all) => delete(&call, &mut changes, all, matched).await,
             Err(_) => BTreeMap::new(),
         };
         // As in Kafka, each filter reports a binding that several of them match.
@@ -53,9 +52,9 @@ impl Handler for DeleteAclsRequest {
     }
 }
 
-async fn load(call: &Call<'_>) -> Result<(Bindings, FeatureLevel), Error> {
-    let level = authorize(call, "revoke").await?;
-    Ok((bindings(call, true).await?, level))
+async fn load(call: &Call<'_>) -> Result<Bindings, Error> {
+    authorize(call, "revoke")?;
+    bindings(call, true).await
 }
 
 fn select<'a>(filters: &[DeleteAclsFilter], all: &'a Bindings) -> Vec<Result<Vec<&'a Binding>, Error>> {
@@ -88,12 +87,10 @@ async fn delete<'a>(
     changes: &mut Changes<'_>,
     all: &Bindings,
     matched: BTreeSet<&'a Binding>,
-    level: FeatureLevel,
 ) -> BTreeMap<&'a Binding, Result<(), Error>> {
     let matched: Vec<&'a Binding> = matched.into_iter().collect();
-    let batch_size = if level >= FeatureLevel::V0_3 { ACL_CHANGES_MAX } else { 1 };
     let mut outcomes = BTreeMap::new();
-    for batch in matched.chunks(batch_size) {
+    for batch in matched.chunks(ACL_CHANGES_MAX) {
         let acls: Vec<Acl> = batch.iter().map(|binding| all[*binding].clone()).collect();
         let committed = commit(call, changes, AclChanges::removing(acls)).await;
         outcomes.extend(batch.iter().map(|binding| (*binding, committed.clone())));

@@ -6,7 +6,6 @@ use crate::guard::Kind::{Array, Fixed, Text};
 use crate::guard::{Field, field};
 use crate::ids::{self, Endpoint};
 use flotilla_broker::CoordinatorKey;
-use flotilla_types::{Action, Reason};
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -70,13 +69,7 @@ fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<Endpoint, Error> {
         _ => return Err(Error::new(Code::InvalidRequest, format!("key type {key_type} is not 0 or 1"))),
     };
     let found = call.service.broker.find_coordinator(&call.context, key);
-    let (node, address) = found.map_err(|mut failure| {
-        // The id needs a higher feature level. Clients would retry another code without reporting it.
-        if (failure.reason, failure.action) == (Reason::UnsupportedVersion, Action::Fail) {
-            failure.reason = Reason::InvalidArgument;
-        }
-        scope.failure(failure)
-    })?;
+    let (node, address) = found.map_err(|failure| scope.failure(failure))?;
     Endpoint::select(node, &address, call.listener).ok_or_else(|| {
         Error::new(
             Code::CoordinatorNotAvailable,

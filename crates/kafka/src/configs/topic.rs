@@ -13,8 +13,8 @@ use super::table::{CONFIGS, Config, REMOTE_STORAGE};
 use flotilla_broker::TopicEdit;
 use flotilla_broker::compaction::SEGMENTS_LABEL;
 use flotilla_broker::routes::kafka_settings::{self as native, Native};
+use flotilla_types::dead_letter;
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{FeatureLevel, dead_letter};
 use std::collections::{BTreeMap, HashSet};
 
 type Labels = BTreeMap<String, String>;
@@ -84,10 +84,7 @@ pub(crate) fn edit(
         if let Some(native) = config.native.filter(|native| !native.is_tiering()) {
             let setting = native.setting();
             let value = text.as_deref().filter(|_| !native.is_deferred()).and_then(|text| native.value(text));
-            // An older controller rejects even the reset of a setting that it does not have.
-            if setting.level == FeatureLevel::BASE || value.or(settings.get(setting)).is_some() {
-                edit.settings.push((setting, value));
-            }
+            edit.settings.push((setting, value));
             settings.set(setting, value);
             if value.map(native::format) == text {
                 text = None;

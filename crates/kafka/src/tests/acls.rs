@@ -3,10 +3,8 @@
 use super::access::{connect_as, grant};
 use super::admin::{self, Text};
 use super::{Client, TOPIC, batch, produce_request, start_latest};
-use crate::acls::Binding;
 use flotilla_broker::admin::{ListAccess, Rule};
 use flotilla_broker::testing::{Node, administrator};
-use flotilla_types::FeatureLevel;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
@@ -196,20 +194,4 @@ async fn many_acls_are_created_and_deleted_in_one_commit_each() {
     assert_eq!(deleted.matching_acls.iter().filter(|acl| acl.error_code == 0).count(), 3000);
     assert_eq!(listed(&mut operator, ALL).await.len(), 1);
     assert_eq!(node.broker.routes().version.get(), before + 2);
-}
-
-#[test]
-fn below_level_16_a_binding_is_stored_as_before() {
-    for (operation, permission_type, expected) in [
-        (2, 3, Some("a admin cluster")),
-        (11, 3, Some("a legacy:alter_configs cluster")),
-        (9, 3, None),
-        (2, 2, None),
-    ] {
-        let (name, principal) = ("kafka-cluster".to_owned(), "User:a".to_owned());
-        let binding =
-            Binding { resource_type: 4, name, pattern_type: 3, principal, operation, permission_type };
-        let stored = binding.to_acl(FeatureLevel::V0_2).ok().map(|acl| acl.to_string());
-        assert_eq!(stored.as_deref(), expected);
-    }
 }

@@ -227,7 +227,7 @@ async fn every_version_describes_the_cluster() {
 #[tokio::test(start_paused = true)]
 async fn only_a_policy_with_delete_allows_deleting_records() {
     let (node, mut client) = start().await;
-    node.await_level(flotilla_types::FeatureLevel::COMPACTION).await;
+    node.await_level(flotilla_types::FeatureLevel::LATEST).await;
     for (topic, policy, code, has_segments) in
         [("a", "delete", 0, false), ("b", "compact", 44, true), ("c", "compact,delete", 0, true)]
     {

@@ -5,9 +5,7 @@ use super::metadata::connect_to_cluster;
 use super::{Client, TOPIC, batch, produce_request, service, start};
 use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::testing::{self, Cluster};
-use flotilla_testkit::eventually;
 use flotilla_types::topic::{Cleanup, Retention, TopicSettings};
-use flotilla_types::{FeatureLevel, LevelRange};
 use futures::future::join_all;
 use std::time::Duration;
 
@@ -275,19 +273,4 @@ async fn compaction_times_take_effect_and_are_reported_as_set() {
     }
     client.call(2, &replace(TOPIC, &[])).await;
     assert_eq!(overrides(&mut client, TOPIC).await, "");
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_the_cleanup_policy_requires_the_level_of_compaction() {
-    let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::KAFKA)); 3], |_| {}).await;
-    eventually("the expected state", || {
-        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA))
-    })
-    .await;
-    let (_, mut client) = connect_to_cluster(&cluster, true).await;
-    for (policy, code) in [("delete", 0), ("compact", 35)] {
-        let request = replace(TOPIC, &[("cleanup.policy", policy), ("delete.retention.ms", "5")]);
-        assert_eq!(client.call(2, &request).await.responses[0].error_code, code);
-        assert_eq!(overrides(&mut client, TOPIC).await, "cleanup.policy=delete delete.retention.ms=5");
-    }
 }

@@ -1,4 +1,4 @@
-//! The group APIs in every version, with their routing, authorization and feature level.
+//! The group APIs in every version, with their routing and authorization.
 
 use super::{Client, TOPIC, batch, name, produce_request, service};
 use crate::groups::text;
@@ -6,8 +6,7 @@ use bytes::Bytes;
 use flotilla_broker::Context;
 use flotilla_broker::admin::{Rule, Trim};
 use flotilla_broker::testing::{self, Cluster};
-use flotilla_testkit::eventually;
-use flotilla_types::{FeatureLevel, LevelRange, NodeId, Offset, PartitionId, Principal, TopicName};
+use flotilla_types::{Offset, PartitionId, Principal, TopicName};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::offset_commit_request::{
@@ -21,9 +20,9 @@ use kafka_protocol::messages::offset_fetch_request::{
 };
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    ApiVersionsRequest, DeleteGroupsRequest, DescribeGroupsRequest, GroupId, HeartbeatRequest,
-    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest,
-    OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest,
+    DeleteGroupsRequest, DescribeGroupsRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
+    JoinGroupResponse, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest,
+    OffsetFetchRequest, SyncGroupRequest,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -412,20 +411,4 @@ async fn groups_and_topics_are_authorized_separately() {
 
     grant("topic:orders").await;
     assert_eq!(commit_codes(&mut guest, 9, &commit(GROUP, 2)).await, [0, 29]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_apis_are_unavailable_below_their_feature_level() {
-    let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::KAFKA)); 3], |_| {}).await;
-    eventually("the expected state", || {
-        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA))
-    })
-    .await;
-    let mut client = Client::connect(service(cluster.broker(NodeId(1))).await, testing::context());
-    let advertised = client.call(4, &ApiVersionsRequest::default()).await.api_keys;
-    assert!(advertised.iter().any(|api| api.api_key == 10));
-    assert!(!advertised.iter().any(|api| matches!(api.api_key, 8 | 9 | 11..=16 | 42 | 47)));
-    client.send(9, &join("billing")).await;
-    let error = client.closed().await.unwrap_err().to_string();
-    assert!(error.starts_with("JoinGroup requires feature level 11"), "{error}");
 }

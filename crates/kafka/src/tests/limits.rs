@@ -6,7 +6,7 @@ use flotilla_broker::queue::{
     LetterSelection, ListLetters, Outcome, Policy, Pull, ReplayTo, Settlement, Side, UpdateQueue,
 };
 use flotilla_testkit::until;
-use flotilla_types::{FeatureLevel, GroupId, LevelRange};
+use flotilla_types::{FeatureLevel, GroupId};
 use kafka_protocol::error::ResponseError as Code;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -236,18 +236,6 @@ async fn a_limit_does_not_apply_or_has_an_error_that_clients_do_not_retry() {
         wrong.extend((found != expected).then_some((limit, found)));
     }
     assert_eq!(wrong, []);
-}
-
-#[tokio::test(start_paused = true)]
-async fn many_headers_and_long_ids_are_refused_while_a_node_could_not_read_them() {
-    let build = LevelRange { max: FeatureLevel::V0_3, ..LevelRange::SUPPORTED };
-    let cluster = testing::Cluster::start_builds(&[Some(build); 3], |_| {}).await;
-    let (_, mut client) = metadata::connect_to_cluster(&cluster, true).await;
-    eventually("the feature level", || client.service.broker.has_level(FeatureLevel::V0_3)).await;
-    assert_eq!(client.produce(&with_headers(1_000)).await.0, 0);
-    assert_eq!(client.produce(&with_headers(1_001)).await.0, Code::InvalidRecord.code());
-    assert_eq!(find_coordinator(&mut client, 0, 250).await, Code::InvalidGroupId.code());
-    assert_eq!(find_coordinator(&mut client, 1, 250).await, Code::InvalidRequest.code());
 }
 
 #[tokio::test(start_paused = true)]

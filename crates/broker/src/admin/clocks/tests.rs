@@ -9,10 +9,9 @@ use crate::offsets::{self, Position, Query};
 use crate::queue::Pull;
 use crate::testing::{Cluster, Node, batch, batch_of, body, config, context, create, offset_commit, record};
 use crate::{Broker, Config, produce};
-use flotilla_types::error::Describe;
 use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{
-    Clock, Compression, GroupId, LevelRange, NodeId, Offset, PartitionId, Reason, TimestampMs, TopicName,
+    Clock, Compression, GroupId, LevelRange, NodeId, Offset, PartitionId, TimestampMs, TopicName,
 };
 use std::time::Duration;
 use tokio::time::sleep;
@@ -288,14 +287,4 @@ async fn retention_removes_records_with_future_times_with_and_without_a_reset() 
             assert_eq!(log_start(&node.broker), expected, "reset: {is_reset}");
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_among_older_builds_leads_and_a_reset_waits_for_the_feature_level() {
-    let (old, new) = (Some(LevelRange::BASE), Some(LevelRange::SUPPORTED));
-    let cluster = Cluster::start_builds(&[new, old, old], eager).await;
-    let broker = cluster.broker(NODES[0]);
-    cluster.until("a verified time", |_| broker.core.cluster_clock.verified().is_some()).await;
-    let refused = broker.reset_log_time(&context(), false).await.unwrap_err().describe();
-    assert_eq!(refused.reason, Reason::UnsupportedVersion);
 }

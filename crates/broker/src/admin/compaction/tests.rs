@@ -35,7 +35,7 @@ fn assert_rejected(result: Result<Topic, Error>, hint: &str) {
 #[tokio::test(start_paused = true)]
 async fn a_retention_is_neither_ignored_nor_activated_silently() {
     let node = Node::start(config()).await;
-    node.await_level(FeatureLevel::COMPACTION).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let name = node.topic("t", 1, compact()).await;
     assert_eq!(node.broker.routes().topics[&name].resolved.retention, None);
     let retention = Some(Retention::For(Duration::from_secs(60)));

@@ -6,8 +6,7 @@ use crate::broker::needs::manage_topic;
 use crate::compaction::CompactionPage;
 use crate::context::Context;
 use crate::core::control::find_topic;
-use crate::forward::RequestError;
-use flotilla_types::{FeatureLevel, TopicName};
+use flotilla_types::TopicName;
 
 #[crate::operations]
 impl Broker {
@@ -45,7 +44,6 @@ impl Broker {
     }
 
     async fn check_compactable(&self, name: &TopicName) -> Result<(), admin::Error> {
-        self.core.require_level(FeatureLevel::COMPACTION).map_err(admin::Error::remote)?;
         match self.monitor.compaction_conflict(name).await? {
             Some(conflict) => {
                 Err(admin::Error::Refused(format!("topic {name} cannot be compacted: {conflict}")))

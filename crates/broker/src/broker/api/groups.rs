@@ -22,7 +22,7 @@ use crate::groups::{
 use crate::queue::QueueGroup;
 use flotilla_machine::groups::Refusal;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, InstanceId, Permission, Reason, Resource};
+use flotilla_types::{GroupId, Permission, Reason, Resource};
 use std::collections::BTreeSet;
 
 /// The description of a group of either type.
@@ -135,8 +135,6 @@ impl Broker {
     /// Handles a member's heartbeat. Requires `read` on the group and on every topic that the member subscribes to.
     #[gate(needs = of_heartbeat(&heartbeat, pattern_prefix(&heartbeat).as_deref()), recheck = response)]
     pub async fn heartbeat(&self, context: &Context, heartbeat: Heartbeat) -> Result<HeartbeatAnswer, Error> {
-        self.core.require_id_levels([heartbeat.member.level()])?;
-        self.core.require_id_levels(heartbeat.instance.as_ref().map(InstanceId::level))?;
         let mut response = self.groups.heartbeat(context, heartbeat).await?;
         // A pattern can match the dead letters of a source that the caller may not read. As in a pause, the member owns
         // those partitions without reading them, so that another group's dead letter does not stop it.

@@ -6,6 +6,7 @@ use crate::broker::Broker;
 use crate::broker::audit::Audit;
 use crate::broker::needs::topic;
 use crate::context::Context;
+use crate::forward::RequestError;
 use crate::produce::{KafkaRequest, KafkaSession, Pending, Permit};
 use crate::routes::{PartitionRoute, RouteError, Routes, TopicRoute, Topics};
 use flotilla_types::error::Describe;
@@ -57,10 +58,10 @@ impl Broker {
         self.membership.advertise_kafka(address);
     }
 
-    /// Fails until the cluster has the required feature level and this node's Kafka address is registered.
+    /// Fails until this node's Kafka address is registered.
     #[exempt("it concerns this node, not a caller")]
     pub fn kafka_ready(&self) -> Result<(), Failure> {
-        self.core.require_level(FeatureLevel::KAFKA)?;
+        self.core.serving().map_err(|why| admin::Error::quarantined(why).describe())?;
         if self.membership.is_kafka_registered() {
             return Ok(());
         }
@@ -105,8 +106,7 @@ impl Broker {
     /// so a principal with native ACLs needs none.
     #[exempt("it only evaluates the caller's own access")]
     pub fn authorize_unless_native(&self, context: &Context, permission: Permission) -> Result<(), Denied> {
-        let is_native = !self.core.has_level(FeatureLevel::V0_3)
-            || matches!(&context.principal, Principal::Named(name) if self.core.routes().acls_of(name).has_native());
+        let is_native = matches!(&context.principal, Principal::Named(name) if self.core.routes().acls_of(name).has_native());
         if is_native && !self.core.is_denied(context, permission, &Resource::CLUSTER) {
             return Ok(());
         }

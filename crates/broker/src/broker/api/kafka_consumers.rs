@@ -5,7 +5,7 @@ use crate::broker::needs::group;
 use crate::context::Context;
 use crate::groups::classic::{Error, Identity};
 use crate::groups::kafka::{Description, Heartbeat, HeartbeatResponse, Intent};
-use flotilla_types::{FeatureLevel, GroupId, Permission, Resource, TopicName};
+use flotilla_types::{GroupId, Permission, Resource, TopicName};
 
 #[crate::operations]
 impl Broker {
@@ -16,7 +16,6 @@ impl Broker {
         context: &Context,
         request: Heartbeat,
     ) -> Result<HeartbeatResponse, Error> {
-        self.core.require_level(FeatureLevel::KAFKA_ASSIGNMENT).map_err(Error::Other)?;
         if !matches!(request.intent, Intent::Leave(_)) {
             self.permit_group_topics(context, request.topics.iter().flatten())?;
         }

@@ -8,7 +8,7 @@ use crate::groups::classic::{
     Description, Error, FetchedOffset, Identity, Join, Joined, Listed, SyncGroup, Synced,
 };
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, FeatureLevel, GroupId, InstanceId, Permission, Reason, Resource};
+use flotilla_types::{Failure, GroupId, InstanceId, Permission, Reason, Resource};
 use std::collections::BTreeSet;
 
 #[crate::operations]
@@ -22,7 +22,6 @@ impl Broker {
         join: Join,
         reservation: impl Send,
     ) -> Result<Joined, Error> {
-        self.require_kafka_groups()?;
         self.groups.join_classic(context, join, reservation).await
     }
 
@@ -35,7 +34,6 @@ impl Broker {
         sync: SyncGroup,
         reservation: impl Send,
     ) -> Result<Synced, Error> {
-        self.require_kafka_groups()?;
         self.groups.sync_classic(context, sync, reservation).await
     }
 
@@ -47,7 +45,6 @@ impl Broker {
         id: &GroupId,
         identity: &Identity,
     ) -> Result<(), Error> {
-        self.require_kafka_groups()?;
         self.groups.classic_heartbeat(id, identity).await
     }
 
@@ -59,7 +56,6 @@ impl Broker {
         id: &GroupId,
         members: Vec<(String, Option<InstanceId>)>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        self.require_kafka_groups()?;
         self.groups.remove_members(id, members).await
     }
 
@@ -73,7 +69,6 @@ impl Broker {
         identity: Identity,
         offsets: Vec<OffsetCommit>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        self.require_kafka_groups()?;
         self.refresh_topics_of(&offsets).await;
         self.groups.commit_kafka(context, id, identity, None, offsets).await
     }
@@ -87,7 +82,6 @@ impl Broker {
         partitions: Option<Vec<(String, i32)>>,
         require_stable: bool,
     ) -> Result<Vec<FetchedOffset>, Error> {
-        self.require_kafka_groups()?;
         if partitions.iter().flatten().any(|(topic, partition)| self.is_unknown_partition(topic, *partition))
         {
             // Stale metadata would hide a committed offset, and the consumer would reset its position.
@@ -106,7 +100,6 @@ impl Broker {
         id: &GroupId,
         partitions: Vec<(String, i32)>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        self.require_kafka_groups()?;
         let routes = self.core.routes();
         let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
         let mut named = vec![group(Permission::Delete, id)];
@@ -136,11 +129,8 @@ impl Broker {
     /// Deletes an empty consumer group and its offsets, or a share group without workers.
     #[gate(needs = [group(Permission::Delete, id)], audit = "delete_group")]
     pub async fn delete_kafka_group(&self, context: &Context, id: &GroupId) -> Result<(), Error> {
-        self.require_kafka_groups()?;
         match self.groups.delete_kafka_group(context, id).await {
-            Err(Error::GroupIdNotFound) if self.core.has_level(FeatureLevel::V0_2) => {
-                self.delete_share_group(context, id).await
-            }
+            Err(Error::GroupIdNotFound) => self.delete_share_group(context, id).await,
             result => result,
         }
     }
@@ -152,14 +142,12 @@ impl Broker {
         context: &Context,
         id: &GroupId,
     ) -> Result<Option<Description>, Error> {
-        self.require_kafka_groups()?;
         self.groups.describe_kafka(id).await
     }
 
     /// Lists the consumer groups that this node coordinates and that the caller may list.
     #[gate(list)]
     pub async fn list_kafka_groups(&self, context: &Context) -> Result<Vec<Listed>, Error> {
-        self.require_kafka_groups()?;
         let mut listed = self.groups.list_kafka().await?;
         listed.retain(|group| self.core.may_list(context, &Resource::group(group.id.as_str())));
         Ok(listed)
@@ -178,10 +166,6 @@ impl Broker {
             failure if failure.reason == Reason::NotFound => Error::GroupIdNotFound,
             failure => Error::Other(failure),
         })
-    }
-
-    pub(super) fn require_kafka_groups(&self) -> Result<(), Error> {
-        self.core.require_level(FeatureLevel::KAFKA_GROUPS).map_err(Error::Other)
     }
 
     pub(super) fn is_unknown_partition(&self, topic: &str, partition: i32) -> bool {

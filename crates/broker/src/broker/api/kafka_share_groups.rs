@@ -13,7 +13,7 @@ use crate::queue::share::{
 };
 use crate::queue::{Error, QueueGroup};
 use flotilla_machine::queue::Refusal;
-use flotilla_types::{FeatureLevel, GroupId, MemberId, Permission, Resource, TopicName};
+use flotilla_types::{GroupId, MemberId, Permission, Resource, TopicName};
 use std::collections::BTreeSet;
 
 /// The type and the protocol type of a share group.
@@ -72,7 +72,7 @@ impl Broker {
     #[gate(list)]
     pub async fn list_share_groups(&self, context: &Context) -> Result<Vec<Listed>, Error> {
         let (mut listed, mut list) = (Vec::new(), ListGroups { page_size: 1_000, ..ListGroups::default() });
-        while self.core.has_level(FeatureLevel::V0_2) {
+        loop {
             let page = self.queues.list_queue_groups(context, list.clone()).await?;
             for queue in page.groups {
                 if self.core.may_list(context, &Resource::group(queue.group.as_str()))

@@ -16,8 +16,8 @@ use crate::transactions::{Holder, Transaction};
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, FeatureLevel, GroupId, PartitionId, Permission, ProducerEpoch, ProducerId, Reason, Resource,
-    ShardId, TopicId, TopicName, TransactionalId,
+    Failure, GroupId, PartitionId, Permission, ProducerEpoch, ProducerId, Reason, Resource, ShardId, TopicId,
+    TopicName, TransactionalId,
 };
 use std::time::Duration;
 
@@ -36,7 +36,6 @@ impl Broker {
         timeout_ms: i32,
         claim: Option<(ProducerId, ProducerEpoch)>,
     ) -> Result<(ProducerId, ProducerEpoch), Error> {
-        self.require_kafka_transactions()?;
         Ok(self.transactions.init_kafka(id, timeout_ms, claim).await?)
     }
 
@@ -49,7 +48,6 @@ impl Broker {
         holder: &Holder,
         partitions: &[(String, i32)],
     ) -> Result<(), Error> {
-        self.require_kafka_transactions()?;
         if partitions.iter().any(|(name, partition)| self.is_unknown_partition(name, *partition)) {
             self.refresh_topics().await.map_err(Error::other)?;
         }
@@ -76,7 +74,6 @@ impl Broker {
         holder: &Holder,
         group: &GroupId,
     ) -> Result<(), Error> {
-        self.require_kafka_transactions()?;
         self.permit_transaction_group(context, group)?;
         let join =
             JoinTransaction { holder: holder.clone(), partitions: Vec::new(), groups: vec![group.clone()] };
@@ -96,7 +93,6 @@ impl Broker {
         identity: Identity,
         offsets: Vec<OffsetCommit>,
     ) -> Result<Vec<Result<(), classic::Error>>, Error> {
-        self.require_kafka_transactions()?;
         self.permit_transaction_group(context, group)?;
         let may_read =
             |offset: &OffsetCommit| self.core.may(context, Permission::Read, &Resource::topic(&offset.topic));
@@ -123,7 +119,6 @@ impl Broker {
         holder: &Holder,
         commit: bool,
     ) -> Result<(), Error> {
-        self.require_kafka_transactions()?;
         self.transactions.end_kafka(session.connection, holder, commit).await
     }
 
@@ -134,7 +129,6 @@ impl Broker {
         context: &Context,
         id: &TransactionalId,
     ) -> Result<Transaction, Error> {
-        self.require_kafka_transactions()?;
         let mut found = self.transactions.describe_here(id).await?;
         found.partitions.retain(|(name, _)| {
             self.core.may(context, Permission::Describe, &Resource::topic(name.as_str()))
@@ -145,7 +139,6 @@ impl Broker {
     /// Lists the transactional ids that this node coordinates and that the caller may describe.
     #[gate(list)]
     pub async fn list_kafka_transactions(&self, context: &Context) -> Result<Vec<Transaction>, Error> {
-        self.require_kafka_transactions()?;
         let mut listed = self.transactions.list_led().await?;
         listed.retain(|found| {
             self.core.may(context, Permission::Describe, &Resource::transactional_id(found.id.as_str()))
@@ -161,7 +154,6 @@ impl Broker {
         name: &TopicName,
         partition: PartitionId,
     ) -> Result<Vec<ActiveProducer>, Failure> {
-        self.core.require_level(FeatureLevel::KAFKA_TRANSACTIONS)?;
         let routes = self.core.routes();
         let located = self.core.locate_soon(&routes, name, partition, None).await;
         let shard = match located {
@@ -192,10 +184,6 @@ impl Broker {
     /// A denial of the group has its own error code.
     fn permit_transaction_group(&self, context: &Context, id: &GroupId) -> Result<(), classic::Error> {
         Ok(self.authorize(context, Permission::Read, Resource::group(id.as_str()))?)
-    }
-
-    fn require_kafka_transactions(&self) -> Result<(), Error> {
-        self.core.require_level(FeatureLevel::KAFKA_TRANSACTIONS).map_err(Error::Other)
     }
 
     fn writable_partition(

@@ -11,7 +11,7 @@ use crate::forward::RequestError;
 use crate::gateway::{Redrive, StartRedrive};
 use crate::queue::{Policy, Settings};
 use crate::routes::TopicRoute;
-use flotilla_types::{FeatureLevel, GroupId, Permission, Resource, TopicName};
+use flotilla_types::{GroupId, Permission, Resource, TopicName};
 use std::sync::Arc;
 
 /// A topic with a queue group of the same name.
@@ -37,14 +37,10 @@ impl Broker {
         name: &TopicName,
         is_current: bool,
     ) -> Result<Option<NamedQueue>, Error> {
-        if !is_current
-            && self.core.has_level(FeatureLevel::V0_4)
-            && let Some(found) = self.named_queue(context, name)
-        {
+        if !is_current && let Some(found) = self.named_queue(context, name) {
             return Ok(Some(found));
         }
         self.core.freshen().await?;
-        self.core.require_level(FeatureLevel::V0_4).map_err(Error::remote)?;
         Ok(self.named_queue(context, name))
     }
 
@@ -58,7 +54,7 @@ impl Broker {
     ) -> Result<Vec<TopicName>, Error> {
         // Without a controller, the list may be outdated.
         self.core.refresh_queue_records().await;
-        self.core.require_level(FeatureLevel::V0_4).map_err(Error::remote)?;
+        self.core.serving().map_err(Error::quarantined)?;
         let routes = self.core.routes();
         let names = routes.topics.keys().filter(|name| {
             name.as_str().starts_with(prefix)

@@ -24,7 +24,6 @@ impl Broker {
             group(Permission::Delete, &delete.group),
             topic(Permission::Describe, &delete.topic),
         ]);
-        self.core.require_id_levels([delete.group.level()])?;
         let not_found = match self.delete_consumer_offsets(context, &delete).await {
             Err(error) if is_not_found(&error) => error,
             result => return result,

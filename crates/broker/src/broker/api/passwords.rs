@@ -96,7 +96,7 @@ impl Broker {
         }
     }
 
-    /// Sets a credential. From feature level 16, existing sessions continue. Returns the nodes that could not be notified.
+    /// Sets a credential. Existing sessions continue. Returns the nodes that could not be notified.
     #[gate(needs = [cluster(Permission::AlterAccess)], each = "admin, if the principal has it", audit,
         about = format!("{principal:.255} {}", mechanism.name()), old = self.password_fields(&principal, mechanism),
         new = Fields::new().with("iterations", credential.iterations))]

@@ -102,7 +102,7 @@ impl Broker {
         force: bool,
         validate_only: bool,
     ) -> Result<DeletedQueue, Error> {
-        self.core.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
+        self.core.serving().map_err(Error::quarantined)?;
         until_current(context, || self.try_delete_queue(context, id, force, validate_only)).await
     }
 }

@@ -5,7 +5,7 @@ use crate::broker::Broker;
 use crate::broker::needs::manage_cluster;
 use crate::context::Context;
 use crate::repair::{ScrubPage, ScrubProgress};
-use flotilla_types::{FeatureLevel, TopicName};
+use flotilla_types::TopicName;
 
 #[crate::operations]
 impl Broker {
@@ -23,11 +23,10 @@ impl Broker {
         self.core.counted(self.repairer.scrub(topic, page_token).await)
     }
 
-    /// The state of the periodic scrub. `None` while a rollback to a build that does not know its file is possible.
+    /// The state of the periodic scrub.
     #[exempt("it concerns this node, not a caller")]
-    pub fn scrub_progress(&self) -> Option<ScrubProgress> {
-        self.core.require_level(FeatureLevel::NODES).ok()?;
-        Some(*self.repairer.progress.lock())
+    pub fn scrub_progress(&self) -> ScrubProgress {
+        *self.repairer.progress.lock()
     }
 
     /// Restores [`Broker::scrub_progress`] after a restart.

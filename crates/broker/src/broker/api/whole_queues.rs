@@ -8,7 +8,7 @@ use crate::forward::RequestError;
 use crate::monitor::overview::{Selected, topics_by_id};
 use crate::monitor::{NODE_TIMEOUT, QueueOverviews, QueueResults};
 use crate::queue::{Error, JobState};
-use flotilla_types::{FeatureLevel, GroupId, Offset, PartitionId, Permission, Resource, TopicId, TopicName};
+use flotilla_types::{GroupId, Offset, PartitionId, Permission, Resource, TopicId, TopicName};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 /// The default and the maximum size of a page.
@@ -30,7 +30,7 @@ impl Broker {
     /// Lists the queue groups that the caller may describe.
     #[gate(list)]
     pub async fn list_queues(&self, context: &Context, list: ListQueues) -> Result<QueueOverviews, Error> {
-        self.core.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
+        self.core.serving().map_err(Error::quarantined)?;
         let size = match list.page_size {
             0 => PAGE_MAX,
             size @ ..=PAGE_MAX => size,

@@ -6,16 +6,15 @@ use crate::groups::{CommitOffsets, Heartbeat, Holder, ListGroups, Subscription};
 use crate::queue::{Pull, Side};
 use crate::testing::{Cluster, administrator, create, group_heartbeat, offset_commit};
 use crate::transactions::{InitProducer, ListTransactions, TransactionOffsets};
-use flotilla_machine::{Command, groups, level};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    FeatureLevel, GroupId, InstanceId, LevelRange, NodeId, PartitionId, Reason, Resource, TopicName,
-    TransactionalId, dead_letter, shell,
+    GroupId, InstanceId, NodeId, PartitionId, Reason, Resource, TopicName, TransactionalId, dead_letter,
+    shell,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Ids that require feature level 11.
+/// Ids that are not valid topic names.
 fn ids() -> Vec<String> {
     let short = ["a b", "a/b", "a+b", "a%2Fb", "a,b=c:d", "..", " ", "-x $(y)", "\"'<&>\\", "注文 🚢"];
     short.into_iter().map(str::to_owned).chain(["注".repeat(83)]).collect()
@@ -89,23 +88,17 @@ async fn requests(broker: &Broker, id: &str, plain: &str) -> Vec<(&'static str, 
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_request_accepts_the_ids_only_from_level_11() {
-    for (level, expected) in
-        [(FeatureLevel::KAFKA, Some(Reason::UnsupportedVersion)), (FeatureLevel::KAFKA_GROUPS, None)]
-    {
-        let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(level)); 3], |_| {}).await;
-        cluster.until("the feature level", |all| all.brokers().all(|broker| broker.has_level(level))).await;
-        let (broker, context) = (cluster.broker(NodeId(1)), &administrator());
-        broker.create_topic(context, create("orders")).await.unwrap();
-        for (index, id) in ids().iter().enumerate() {
-            for (role, reason) in requests(broker, id, &format!("plain-{index}")).await {
-                assert_eq!(reason, expected, "{role} {id:?} at level {level}");
-            }
-            let filter = format!("group={}", id.replace('%', "%25").replace(' ', "%20").replace(',', "%2C"));
-            let page =
-                broker.list_transactions(context, ListTransactions { filter, ..Default::default() }).await;
-            assert_eq!(page.unwrap().transactions.len(), usize::from(expected.is_none()), "{id:?}");
+async fn every_request_accepts_the_ids() {
+    let cluster = Cluster::start(3, |_| {}).await;
+    let (broker, context) = (cluster.broker(NodeId(1)), &administrator());
+    broker.create_topic(context, create("orders")).await.unwrap();
+    for (index, id) in ids().iter().enumerate() {
+        for (role, reason) in requests(broker, id, &format!("plain-{index}")).await {
+            assert_eq!(reason, None, "{role} {id:?}");
         }
+        let filter = format!("group={}", id.replace('%', "%25").replace(' ', "%20").replace(',', "%2C"));
+        let page = broker.list_transactions(context, ListTransactions { filter, ..Default::default() }).await;
+        assert_eq!(page.unwrap().transactions.len(), 1, "{id:?}");
     }
 }
 
@@ -122,16 +115,9 @@ fn derived_names_are_valid_and_distinct() {
             assert_eq!(Rule::from_id(&rule.id()).unwrap().resource, rule.resource);
         }
 
-        let command =
-            Command::Group(groups::Command::Delete { group: group(&id), force: false, now: 0 }).encode();
-        assert_eq!(level::of_proposal(&command, FeatureLevel::KAFKA), FeatureLevel::KAFKA_GROUPS);
-
         let (topic, partition) = (topic(), PartitionId(0));
         let error =
             crate::produce::Error::Backlog { topic, partition, group: group(&id), backlog: 2, limit: 1 };
         assert!(error.to_string().contains(&format!(" {}`", shell::word(&id))), "{error}");
-    }
-    for pattern in ["group:*", "group:.*", "group:..*", "transactional_id:a-*", "topic:a", "cluster"] {
-        assert_eq!(rule(pattern).resource.level(), FeatureLevel::BASE, "{pattern}");
     }
 }

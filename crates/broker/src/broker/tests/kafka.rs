@@ -4,7 +4,7 @@ use crate::admin::Rule;
 use crate::testing::{Cluster, Node, administrator, config, context, create};
 use crate::{Context, CoordinatorKey};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{FeatureLevel, GroupId, LevelRange, NodeId, Principal, Reason, TopicName};
+use flotilla_types::{GroupId, NodeId, Principal, Reason, TopicName};
 
 #[tokio::test(start_paused = true)]
 async fn every_node_sees_the_current_address_of_a_coordinator() {
@@ -32,18 +32,6 @@ async fn every_node_sees_the_current_address_of_a_coordinator() {
             }
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_outdated_node_blocks_the_listener() {
-    let (new, old) = (Some(LevelRange::SUPPORTED), Some(LevelRange::up_to(FeatureLevel::SETTLEMENTS)));
-    let cluster = Cluster::start_builds(&[new, new, old], |config| config.groups.coordinators = 1).await;
-    let broker = cluster.broker(NodeId(1));
-    broker.advertise_kafka(Some("a:9092".to_owned()));
-    broker.membership.register_kafka_address().await;
-    broker.core.freshen().await.unwrap();
-    assert!(broker.core.routes().kafka_addresses.is_empty());
-    assert!(broker.kafka_ready().unwrap_err().message.contains("node 3 supports only"));
 }
 
 #[tokio::test(start_paused = true)]

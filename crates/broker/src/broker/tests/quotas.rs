@@ -224,7 +224,7 @@ fn replacing((principal, client_id): (&str, &str), limits: [Option<u64>; 3]) -> 
 #[tokio::test(start_paused = true)]
 async fn the_most_specific_of_eight_levels_applies() {
     let node = start().await;
-    node.await_level(FeatureLevel::V0_3).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let levels = [("u", "c"), ("u", "*"), ("u", ""), ("*", "c"), ("*", "*"), ("*", ""), ("", "c"), ("", "*")];
     let set = async |entity: (&str, &str), rate: Option<u64>| {
         // The fetch limit keeps the quota in place.
@@ -258,7 +258,7 @@ async fn the_most_specific_of_eight_levels_applies() {
 #[tokio::test(start_paused = true)]
 async fn a_rate_that_set_quota_omits_stays_unlimited() {
     let node = start().await;
-    node.await_level(FeatureLevel::V0_3).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let (broker, admin) = (&node.broker, administrator());
     let (default, own) =
         (Quota { produce_bytes: 1, ..Quota::default() }, Quota { requests: 1, ..Quota::default() });
@@ -280,7 +280,7 @@ async fn a_rate_that_set_quota_omits_stays_unlimited() {
 #[tokio::test(start_paused = true)]
 async fn anonymous_clients_manage_only_client_ids_and_only_without_authentication() {
     let node = start().await;
-    node.await_level(FeatureLevel::V0_3).await;
+    node.await_level(FeatureLevel::LATEST).await;
     limited(&node, "billing".to_owned()).await;
     for is_open in [false, true] {
         for entity in [("", "c"), ("u", "c"), ("*", "")] {

@@ -286,20 +286,15 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<queue::admin::list::GetUsed>(queues).await;
     table.one_node::<queue::admin::list::GetWorkers>(queues).await;
     table.one_node::<queue::delivery::priorities::GetPriorities>(queues).await;
-    table.row(queues, sample::<queue::manager::legacy::changes::Configure>(), &QUEUE).await;
     table.row(queues, sample::<queue::manager::policy::GetPolicy>(), &QUEUE).await;
-    table.row(queues, sample::<queue::manager::legacy::changes::DeleteQueue>(), &QUEUE).await;
     table.row(queues, sample::<queue::manager::append_once::AppendOnce>(), &QUEUE).await;
     table.row(queues, sample::<queue::manager::read::ReadRecords>(), &QUEUE).await;
     table.row(queues, sample::<queue::dead_letters::list::GetLetters>(), &QUEUE).await;
     table.row(queues, sample::<queue::dead_letters::settle::Finish>(), &QUEUE).await;
     table.row(queues, sample::<queue::dead_letters::settle::Reopen>(), &QUEUE).await;
-    table.row(queues, sample::<queue::manager::legacy::changes::Pause>(), &QUEUE).await;
-    table.row(queues, sample::<queue::manager::legacy::changes::UpdateSettings>(), &QUEUE).await;
     table.row(queues, sample::<queue::admin::seek::SeekPartition>(), &QUEUE).await;
     table.row(queues, sample::<queue::admin::jobs::ChangeJobs>(), &QUEUE).await;
     table.row(core, sample::<queue::share::configs::SetGroupConfigs>(), &CONTROLLER_WRITE).await;
-    table.row(&*broker.scheduler, sample::<crate::schedules::CreateSchedule>(), &CONTROLLER_WRITE).await;
     table.row(&*broker.scheduler, sample::<crate::schedules::PutSchedule>(), &CONTROLLER_WRITE).await;
     table.row(&*broker.scheduler, sample::<crate::schedules::ChangeSchedule>(), &CONTROLLER_WRITE).await;
     table.one_node::<queue::delivery::throttle::AcquirePermits>(queues).await;
@@ -308,10 +303,9 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<queue::admin::stats::GetStats>(queues).await;
     table.one_node::<queue::effects::survey::Survey>(queues).await;
     table.one_node::<queue::manager::recent_pulls::RememberPulls>(queues).await;
-    table.one_node::<queue::manager::legacy::lookup::ListQueues>(queues).await;
+    table.one_node::<queue::admin::list::partitions::ListQueues>(queues).await;
     table.one_node::<queue::admin::repartition::DedupWindow>(queues).await;
 
-    table.one_node::<crate::broker::relay::ProduceRecord>(&*broker).await;
     table.one_node::<PollEvents>(&*broker).await;
     table.one_node::<gateway::produce::ForwardProduce>(&*broker.gateway).await;
     table.one_node::<gateway::fetch::ForwardFetch>(&*broker.gateway).await;

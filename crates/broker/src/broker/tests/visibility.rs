@@ -111,7 +111,7 @@ async fn reports_on_the_cluster_name_only_the_topics_that_the_caller_may_describ
 async fn settings_require_describe_configs_except_those_that_encode_records() {
     let (node, admin, subject) =
         (Node::start(config()).await, administrator(), SubjectName::new("s").unwrap());
-    node.await_level(FeatureLevel::V0_3).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let config = TopicSettings {
         schema_subject: Some(subject.clone()),
         max_batch_bytes: Some(4096),

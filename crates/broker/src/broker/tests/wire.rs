@@ -33,7 +33,6 @@ fn requests_and_responses_keep_their_bytes() {
     samples.chunks();
     samples.recovery();
     samples.schemas();
-    samples.relay();
     samples.monitor();
     samples.traces();
     samples.browse();
@@ -140,15 +139,15 @@ impl Samples {
     /// `response` is anything with the JSON form of the response type.
     fn add<R: Request>(&mut self, name: &str, request: R, response: impl Serialize) {
         self.covered.push(R::WIRE);
-        let request = encode_request(&request, Duration::from_millis(1500), false);
+        let request = encode_request(&request, Duration::from_millis(1500));
         self.push(format!("{name} request"), &request, |bytes| {
             let message = Message::parse(bytes).unwrap();
             assert_eq!(message.name, R::WIRE.name);
-            encode_request(&message.decode::<R>().unwrap(), message.time_left, false)
+            encode_request(&message.decode::<R>().unwrap(), message.time_left)
         });
         let response: R::Response = of(response);
-        self.push(format!("{name} response"), &encode_response::<R>(&response, false), |bytes| {
-            encode_response::<R>(&decode_response::<R>(&Bytes::copy_from_slice(bytes)).unwrap(), false)
+        self.push(format!("{name} response"), &encode_response::<R>(&response), |bytes| {
+            encode_response::<R>(&decode_response::<R>(&Bytes::copy_from_slice(bytes)).unwrap())
         });
     }
 
@@ -372,7 +371,6 @@ impl Samples {
     fn queues(&mut self) {
         use queue::dead_letters::list::GetLetters;
         use queue::dead_letters::settle::{Finish, Reopen};
-        use queue::manager::legacy::changes::{Configure, DeleteQueue};
         use queue::manager::policy::GetPolicy;
         use queue::manager::read::ReadRecords;
         use queue::{admin::list, admin::stats, delivery::pull, delivery::settle, manager::append_once};
@@ -481,17 +479,15 @@ impl Samples {
         let listed = json!([{"group": "g", "topics": ["orders"], "is_used": true, "lag": 3}]);
         self.add(
             "Queue.List",
-            queue::manager::legacy::lookup::ListQueues { after: of("f"), limit: 10, shard: None },
+            list::partitions::ListQueues { after: of("f"), limit: 10, shard: None },
             &listed,
         );
         self.add(
             "Queue.List.Shard",
-            queue::manager::legacy::lookup::ListQueues { after: None, limit: 10, shard: Some(shard) },
+            list::partitions::ListQueues { after: None, limit: 10, shard: Some(shard) },
             &listed,
         );
-        self.add("Queue.Configure", Configure { group: group(), shard, policy: of(policy()) }, ());
         self.add("Queue.Policy", GetPolicy { group: group(), shard }, policy());
-        self.add("Queue.Delete", DeleteQueue { group: group(), shard }, ());
         let record = json!({"id": 77, "timestamp": 1001, "record": "AQID"});
         self.add("Queue.Append", append_once::AppendOnce { shard, records: of([record]) }, ());
         self.add(
@@ -508,23 +504,6 @@ impl Samples {
         let page = json!({"letters": [dead_letter()], "next": 5, "total": 2, "end": 9});
         self.add("Queue.Letters", GetLetters { shard, list: of(list) }, page);
         self.add("Queue.Finish", Finish { group: group(), shard, offsets: of([3, 4]) }, ());
-        self.add(
-            "Queue.Pause",
-            queue::manager::legacy::changes::Pause { group: group(), shard, until: Some(1002) },
-            (),
-        );
-        let changes = of(json!([{"Filter": "true"}]));
-        self.add(
-            "Queue.UpdateSettings",
-            queue::manager::legacy::changes::UpdateSettings { group: group(), shard, changes },
-            (),
-        );
-        let changes = of(json!([{"MaxRate": "10/m"}, {"Canary": 500}]));
-        self.add(
-            "Queue.UpdateSettings.Rollout",
-            queue::manager::legacy::changes::UpdateSettings { group: group(), shard, changes },
-            (),
-        );
         let (side, rate) = (queue::Side::Canary, of("10/m"));
         let acquire =
             queue::delivery::throttle::AcquirePermits { group: group(), shard, side, rate, records: 3 };
@@ -641,14 +620,6 @@ impl Samples {
         );
     }
 
-    fn relay(&mut self) {
-        let request: crate::broker::relay::ProduceRecord = of(json!({
-            "shard": 1024, "topic": "t", "topic_id": 7, "partition": 2,
-            "timestamp": 5, "schema_id": 3, "body": "CgA=", "traceparent": "",
-        }));
-        self.add("ProduceRecord", request, json!({"offset": 9, "is_duplicate": false}));
-    }
-
     fn monitor(&mut self) {
         use crate::monitor::{lag::GetLagReport, queues::GetQueueReport, rates::GetTraffic};
         let step = json!({"counts": [1.5, 20.0, 3.0, 40.0], "latencies": {"44": 2}});
@@ -743,16 +714,11 @@ impl Samples {
                 json!({"entity": {"principal": "billing", "client_id": "*"}, "kept": [false, false, true],
                 "limits": {"produce_bytes": 1, "fetch_bytes": 0, "requests": null}}),
             ),
-            ("AlterQuota", json!({"principal": "billing", "produce_bytes": 1, "fetch_bytes": null})),
             ("SetPassword", json!({"principal": "billing", "mechanism": "Sha512", "credential": credential})),
             (
                 "Acls",
                 json!({"remove": [], "add": [{"principal": "billing", "resource": "topic:a*",
                 "effect": "Deny", "operations": "read,kafka:write"}]}),
-            ),
-            (
-                "KafkaRule",
-                json!({"principal": "billing", "resource": "topic:a*", "granted": 1, "revoked": 4}),
             ),
         ] {
             let changed = json!({"token": null, "operations": "", "version": 41});
@@ -815,7 +781,7 @@ impl Samples {
     }
 
     fn jobs(&mut self) {
-        use crate::schedules::{ChangeSchedule, CreateSchedule, PutSchedule};
+        use crate::schedules::{ChangeSchedule, PutSchedule};
         let counts = json!({"cancelled": 1, "leased": 2, "pending_commit": 3, "replayed": 4, "archiving": 5});
         for (name, target) in
             [("Key", json!("a2V5")), ("Filter", json!("has(key)")), ("Offsets", json!([4, 7]))]
@@ -828,16 +794,6 @@ impl Samples {
             );
         }
         let done = json!({"version": 41});
-        for (name, rule) in
-            [("Every", json!(secs(5))), ("Cron", json!({"expression": "0 3 * * *", "zone": "UTC"}))]
-        {
-            let spec = json!({
-                "name": "tick", "topic": "jobs", "partition": 1, "recurrence": {name: rule}, "key": [1], "value": null,
-                "headers": [["a", [2]]],
-            });
-            let create = CreateSchedule { spec: of(spec), topic: of(7), creator: of("billing"), request: 3 };
-            self.add(&format!("CreateSchedule.{name}"), create, &done);
-        }
         let spec = of(json!({
             "name": "tick", "topic": "jobs", "partition": 1, "recurrence": {"Every": secs(5)}, "key": [1], "value": null,
             "headers": [["a", [2]]], "expire_after": secs(60),
@@ -994,7 +950,7 @@ fn report() -> Value {
     })
 }
 
-fn access_changes() -> [(&'static str, Value); 6] {
+fn access_changes() -> [(&'static str, Value); 5] {
     let new = json!({"id": 11, "hash": vec![7; 32], "lifetime": secs(3600)});
     let rule = json!({"principal": "billing", "resource": "topic:orders.*", "operations": "read,write"});
     let quota = json!({"produce_bytes": 1, "fetch_bytes": 2, "requests": 3});
@@ -1003,7 +959,6 @@ fn access_changes() -> [(&'static str, Value); 6] {
         ("RotateToken", json!({"RotateToken": {"new": new, "old": 10, "overlap": secs(60)}})),
         ("RevokeToken", json!({"RevokeToken": {"id": 11}})),
         ("Grant", json!({"Grant": rule})),
-        ("Revoke", json!({"Revoke": rule})),
         ("SetQuota", json!({"SetQuota": {"principal": "billing", "quota": quota}})),
     ]
 }

@@ -14,9 +14,7 @@ use flotilla_machine::partitions::Partition;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::record::kafka::{Builder, Codec, testing};
 use flotilla_types::topic::{Cleanup, TopicSettings};
-use flotilla_types::{
-    Compression, Failure, FeatureLevel, NodeId, ProducerStamp, Sequence, ShardId, TransactionalId,
-};
+use flotilla_types::{Compression, Failure, NodeId, ProducerStamp, Sequence, ShardId, TransactionalId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,10 +52,8 @@ impl Fixture {
             node.balance_moves = 0;
         })
         .await;
-        let is_ready = |broker: &Arc<Broker>| {
-            broker.core.has_level(FeatureLevel::COMPACTION) && broker.core.cluster_clock.verified().is_some()
-        };
-        cluster.until("the feature level and the time", |cluster| cluster.brokers().all(is_ready)).await;
+        let is_ready = |broker: &Arc<Broker>| broker.core.cluster_clock.verified().is_some();
+        cluster.until("a verified time", |cluster| cluster.brokers().all(is_ready)).await;
         let topic = CreateTopic { replication_factor: 3, config, ..create("prices") };
         let name = cluster.broker(NodeId(1)).create_topic(&context(), topic).await.unwrap().name;
         let route = cluster.broker(NodeId(1)).routes().topics[&name].clone();

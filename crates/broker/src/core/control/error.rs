@@ -120,11 +120,6 @@ impl Error {
         forward::Error::Invalid { field, value: format!("{value:?}"), expected: expected.into() }.into()
     }
 
-    /// Whether the receiving node is too old for the request.
-    pub(crate) const fn needs_upgrade(&self) -> bool {
-        matches!(self, Self::Request(forward::Error::Unsupported(_)))
-    }
-
     /// The error for a shard of any kind that cannot serve a request now.
     pub(crate) fn shard_unavailable(shard: ShardId, why: impl Into<String>) -> Self {
         let why = why.into();

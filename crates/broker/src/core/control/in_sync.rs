@@ -3,10 +3,8 @@
 //! Only a leader knows the lag of its followers. A node queries the leaders when a client needs the result, and caches their
 //! responses. A follower without a recent confirmation is not in sync.
 
-use super::shard_state::{ReplicaDto, Role, StateDto};
 use crate::core::Core;
 use crate::core::followers::is_in_sync;
-use crate::core::gather::NodeFailure;
 use crate::forward::{Wire, declare_request};
 use crate::routes::PartitionRoute;
 use flotilla_raft::ReplicaStatus;
@@ -124,13 +122,7 @@ impl Core {
     }
 
     async fn query_in_sync(&self, leader: NodeId) -> Option<Followers> {
-        let (mut responses, missing) =
-            self.gather(self, QUERY_TIMEOUT, [(leader, GetInSync)]).await.partial();
-        if missing.get(&leader) != Some(&NodeFailure::NeedsUpgrade) {
-            return responses.remove(&leader);
-        }
-        let report = self.reports([leader], None).await.remove(&leader)?;
-        Some(report.led.iter().map(reported_followers).collect())
+        self.gather(self, QUERY_TIMEOUT, [(leader, GetInSync)]).await.partial().0.remove(&leader)
     }
 
     fn in_sync_followers(&self) -> Followers {
@@ -164,16 +156,10 @@ fn is_confirmed(replica: &ReplicaStatus, lag: Duration, uptime: Duration) -> boo
     replica.voter && is_in_sync(lag, replica.lag) && (replica.lag == 0 || uptime >= MEASURED_AFTER)
 }
 
-fn reported_followers(state: &StateDto) -> (ShardId, Vec<NodeId>) {
-    let counts = |replica: &&ReplicaDto| replica.role == Role::Follower && replica.is_in_sync();
-    (state.shard, state.replicas.iter().filter(counts).map(|replica| replica.node).collect())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::admin::CreateTopic;
-    use crate::forward::wire::{encode_failure, unreadable_request};
     use crate::testing::{Cluster, Script, create, create_on};
 
     #[test]
@@ -193,23 +179,20 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_or_older_leader_is_queried_once_and_only_on_demand() {
+    async fn a_silent_leader_is_queried_once_and_only_on_demand() {
         let cluster = Cluster::start(3, |_| {}).await;
         let topic = CreateTopic { replication_factor: 3, ..create("orders") };
         create_on(cluster.broker(NodeId(1)), topic, cluster.ids()).await;
         tokio::time::sleep(MEASURED_AFTER).await;
         let placed = cluster.broker(NodeId(1)).routes().topics["orders"].partitions[0].clone();
         let from = NodeId(placed.leader.unwrap().0.get() % 3 + 1);
-        let unsupported = Ok(encode_failure(&unreadable_request("unknown request")));
-        for (reply, expected) in [(None, 1), (Some(unsupported), 3)] {
-            let script = Script { from, name: "InSync".to_owned(), replies: vec![reply], attempts: 0 };
-            cluster.replace_script(Some(script));
-            for _ in 0..20 {
-                let found = cluster.broker(from).core.in_sync_replicas(&[&placed]).await;
-                assert_eq!(found[&placed.shard].len(), expected);
-            }
-            tokio::time::sleep(AGE_MAX).await;
-            assert_eq!(cluster.replace_script(None).unwrap().attempts, 1);
+        let script = Script { from, name: "InSync".to_owned(), replies: vec![None], attempts: 0 };
+        cluster.replace_script(Some(script));
+        for _ in 0..20 {
+            let found = cluster.broker(from).core.in_sync_replicas(&[&placed]).await;
+            assert_eq!(found[&placed.shard].len(), 1);
         }
+        tokio::time::sleep(AGE_MAX).await;
+        assert_eq!(cluster.replace_script(None).unwrap().attempts, 1);
     }
 }

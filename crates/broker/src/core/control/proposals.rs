@@ -107,13 +107,11 @@ impl Core {
 
 /// The shared table to which a command adds an entry, and that entry's name.
 fn new_entry<'a>(state: &'a Controller, command: &'a Command) -> Option<(Table<'a>, &'a str)> {
-    let schedule = move |name: &'a str, new: &flotilla_machine::controller::ScheduleDefinition| {
-        let old = state.schedules().get(name).map_or(0, |old| old.definition.weight(state.level()));
-        (new.weight(state.level()) > old).then(|| (Table::schedules(state), name))
-    };
     match command {
-        Command::CreateSchedule { name, definition, .. } => schedule(name, definition),
-        Command::PutSchedule(put) => schedule(&put.name, &put.definition),
+        Command::PutSchedule(put) => {
+            let old = state.schedules().get(&put.name).map_or(0, |old| old.definition.weight(state.level()));
+            (put.definition.weight(state.level()) > old).then(|| (Table::schedules(state), put.name.as_str()))
+        }
         Command::RegisterSchema(new) if state.schemas().registered(new).is_none() => {
             Some((Table::schema_bytes(state), new.subject.as_str()))
         }

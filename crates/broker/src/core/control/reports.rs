@@ -33,7 +33,7 @@ pub(crate) struct NodeReport {
     pub disk: DiskState,
     pub disk_free: u64,
     pub disk_total: u64,
-    /// Why the disk cannot be measured or read. Absent from older nodes.
+    /// Why the disk cannot be measured or read.
     #[serde(default)]
     pub disk_error: Option<String>,
     /// Shards that stopped there, and why.
@@ -48,31 +48,30 @@ pub(crate) struct NodeReport {
     pub quarantine: Option<String>,
     /// Produce bytes in flight.
     pub in_flight_bytes: u64,
-    /// Whether other hosts have full access to it without authentication. Absent from older nodes.
+    /// Whether other hosts have full access to it without authentication.
     #[serde(default, rename = "is_open")]
     pub is_exposed: bool,
-    /// Whether it serves clients without credentials. Absent from older nodes.
+    /// Whether it serves clients without credentials.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allows_anonymous: bool,
-    /// Whether one of its Kafka listeners applies the ACLs of `ANONYMOUS`. Absent from older nodes.
+    /// Whether one of its Kafka listeners applies the ACLs of `ANONYMOUS`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub applies_anonymous_acls: bool,
-    /// Why it may reject valid credentials. Absent from older nodes.
+    /// Why it may reject valid credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth_error: Option<String>,
-    /// Its authentication and TLS settings in words. Absent from older nodes.
+    /// Its authentication and TLS settings in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security: Option<String>,
-    /// Its settings that must be equal on all nodes, and for how long it has had them. Absent from older nodes.
+    /// Its settings that must be equal on all nodes, and for how long it has had them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_settings: Option<(BTreeMap<String, String>, Duration)>,
-    /// Why its advertised client address does not lead to it. Absent from older nodes.
+    /// Why its advertised client address does not lead to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address_error: Option<String>,
-    /// Nodes in its `initial_nodes` that are not members of the cluster. Absent from older nodes.
+    /// Nodes in its `initial_nodes` that are not members of the cluster.
     #[serde(default)]
     pub non_members: Vec<NodeId>,
-    /// Absent from older nodes.
     #[serde(default)]
     pub clock: Option<ClockState>,
     /// Shards led there whose log time is ahead, in milliseconds. Only in a report on all shards.
@@ -81,13 +80,13 @@ pub(crate) struct NodeReport {
     /// Records that queue groups keep past their retention time, in the partitions that were requested.
     #[serde(default)]
     pub past_retention: Vec<(ShardId, GroupId, u64)>,
-    /// Its partitions whose retention waits for the controller. Absent from older nodes.
+    /// Its partitions whose retention waits for the controller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unconfirmed_retention: Option<Unconfirmed>,
     /// Its `archive.url`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_url: Option<String>,
-    /// Its `archive.retention`. Absent without an archive, and from older nodes.
+    /// Its `archive.retention`. Absent without an archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_retention_ms: Option<u64>,
     /// The topics that have records only in the archive, of the partitions that it leads.
@@ -96,16 +95,16 @@ pub(crate) struct NodeReport {
     /// Why it cannot archive or restore some shards.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub archive_problems: BTreeMap<ShardId, String>,
-    /// The version of its build. Absent from older nodes.
+    /// The version of its build.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
-    /// Whether its build is unoptimized. Absent from older nodes.
+    /// Whether its build is unoptimized.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unoptimized: bool,
     /// Its replicas that lack a listed chunk, of the requested shards.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub incomplete: BTreeSet<ShardId>,
-    /// The free space from which it accepts writes again. Absent from older nodes, like the following fields.
+    /// The free space from which it accepts writes again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_resume_free: Option<u64>,
     /// The controller, if it leads that and it was requested.

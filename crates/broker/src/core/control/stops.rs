@@ -2,7 +2,7 @@
 
 use crate::core::Core;
 use crate::forward::{Component, Wire, declare_request};
-use flotilla_types::{FeatureLevel, Monotonic, NodeId};
+use flotilla_types::{Monotonic, NodeId};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,9 +30,6 @@ declare_request! {
 impl Core {
     /// Call it after the handover of leadership, and before the listeners close.
     pub(crate) async fn announce_stop(&self) {
-        if !self.has_level(FeatureLevel::V0_3) {
-            return;
-        }
         let (routes, mut requests) = (self.routes(), Vec::new());
         for node in routes.nodes.keys() {
             requests.push(self.send_within(*node, AnnounceStop { node: self.info.id }, ANNOUNCE_TIMEOUT));

@@ -5,7 +5,7 @@ use super::shard_state::{ReplicaDto, Role, StateDto};
 use crate::core::Core;
 use crate::forward::{Wire, declare_request};
 use flotilla_types::skipped::SkippedOffsets;
-use flotilla_types::{FeatureLevel, LogIndex, NodeId, Offset, ShardId, Term};
+use flotilla_types::{LogIndex, NodeId, Offset, ShardId, Term};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -72,9 +72,6 @@ impl Summary {
 impl Core {
     /// Like [`Core::reports`] on all shards, but partitions that are in sync lack their terms, offsets and sizes.
     pub(crate) async fn summaries(&self, nodes: Vec<NodeId>) -> BTreeMap<NodeId, NodeReport> {
-        if !self.has_level(FeatureLevel::V0_3) {
-            return self.reports(nodes, None).await;
-        }
         let requests: Vec<_> = nodes.iter().map(|node| (*node, GetSummary)).collect();
         let (summaries, _) = self.gather(self, REPORT_TIMEOUT, requests).await.partial();
         let reports = summaries.into_iter().map(|(node, summary)| (node, summary.into_report())).collect();

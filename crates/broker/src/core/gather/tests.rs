@@ -52,19 +52,14 @@ async fn is_complete(broker: &Broker, operation: &str) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn silent_nodes_never_yield_a_complete_result() {
-    // From the next level on, queue groups are listed in this way only while there is no controller.
-    let build = Some(flotilla_types::LevelRange::up_to(flotilla_types::FeatureLevel::V0_2));
-    let mut cluster = Cluster::start_builds(&[build; 3], |_| ()).await;
+    let mut cluster = Cluster::start(3, |_| ()).await;
     let broker = cluster.broker(VIEWER).clone();
     let create = CreateTopic { partition_count: 6, replication_factor: 3, ..create("orders") };
     broker.create_topic(&context(), create).await.unwrap();
     for (operation, request) in [
-        ("list groups", "Queue.List"),
-        ("check a name", "QueueGroup"),
-        ("warn before a trim", "Queue.List"),
         ("queue statistics", "Queue.Stats"),
         ("reset the log time", "ResetLogTime"),
-        ("health", "Report"),
+        ("health", "Summary"),
         ("list partitions", "Report"),
         ("offset ranges", "Ends"),
         ("spread a change", "Reach"),

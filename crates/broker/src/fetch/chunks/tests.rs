@@ -50,7 +50,7 @@ async fn filled(format: BatchFormat) -> Node {
 
 /// Replaces all chunks by new ones that end at `ends` and have the committed records at the offsets `kept`.
 pub(crate) async fn seal(node: &Node, ends: &[u64], kept: &[u64]) -> Vec<ChunkId> {
-    node.await_level(FeatureLevel::COMPACTION).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let (shard, now) = (shard(node), node.clock.wall());
     shard.propose(Command::Checkpoint { now }, Bytes::new()).await.unwrap();
     let remove: Vec<ChunkId> =

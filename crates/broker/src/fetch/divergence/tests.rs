@@ -6,8 +6,7 @@ use crate::testing::{Cluster, batch, context, create, fetch_request};
 use crate::transactions::{Holder, InitProducer};
 use crate::{Broker, produce};
 use flotilla_types::{
-    FeatureLevel, LevelRange, NodeId, Offset, PartitionId, ProducerStamp, Reason, Sequence, ShardId, Term,
-    TopicName, TransactionalId,
+    NodeId, Offset, PartitionId, ProducerStamp, Reason, Sequence, ShardId, Term, TopicName, TransactionalId,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,9 +16,6 @@ use std::time::Duration;
 pub(crate) const KEPT: u64 = 6;
 /// The end of the log before the recovery.
 pub(crate) const OLD_END: u64 = 10;
-
-/// The last level at which a recovered partition reuses the lost offsets.
-pub(crate) const REUSES_OFFSETS: FeatureLevel = FeatureLevel::V0_3;
 
 /// Retries until `attempt` succeeds, for two minutes of the test's clock at most.
 async fn retry<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
@@ -45,9 +41,8 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     /// Appends up to [`OLD_END`]. One follower is disconnected after [`KEPT`] records.
-    pub(crate) async fn start(level: FeatureLevel) -> Self {
-        let builds = [Some(LevelRange::up_to(level)); 3];
-        let cluster = Cluster::start_builds(&builds, |config| config.balance_moves = 0).await;
+    pub(crate) async fn start() -> Self {
+        let cluster = Cluster::start(3, |config| config.balance_moves = 0).await;
         let broker = cluster.broker(NodeId(1));
         broker
             .create_topic(&context(), CreateTopic { replication_factor: 3, ..create("orders") })
@@ -66,8 +61,9 @@ impl Fixture {
         fixture
     }
 
-    /// Kills the other nodes, and recovers from the disconnected follower.
-    pub(crate) async fn recover(&mut self) {
+    /// Kills the other nodes, and recovers from the disconnected follower. Before release 0.4.0, a recovery `reuses`
+    /// the lost offsets, and such logs still exist.
+    pub(crate) async fn recover(&mut self, reuses: bool) {
         let lost: BTreeSet<_> =
             self.cluster.ids().into_iter().filter(|node| *node != self.survivor).collect();
         for node in &lost {
@@ -76,6 +72,9 @@ impl Fixture {
         self.cluster.end_silence();
         tokio::time::sleep(Duration::from_secs(10)).await;
         let broker = self.cluster.broker(self.survivor);
+        if reuses {
+            return broker.recovery.recover_without_new_history(&lost, self.shard).await;
+        }
         let plan = broker.plan_recovery(&context(), &lost).await.unwrap();
         broker.apply_recovery(&context(), &plan.id).await.unwrap();
     }
@@ -133,9 +132,9 @@ impl Fixture {
 
 #[tokio::test(start_paused = true)]
 async fn a_position_beyond_the_recovered_end_diverges() {
-    let mut fixture = Fixture::start(REUSES_OFFSETS).await;
+    let mut fixture = Fixture::start().await;
     let old = fixture.epoch().await;
-    fixture.recover().await;
+    fixture.recover(true).await;
     fixture.assert_diverges("no new records", old, KEPT).await;
     fixture.append(14).await;
     fixture.assert_diverges("in memory", old, KEPT).await;
@@ -164,9 +163,9 @@ async fn a_position_beyond_the_recovered_end_diverges() {
 
 #[tokio::test(start_paused = true)]
 async fn a_skipped_position_diverges_or_is_reported_as_lost() {
-    let mut fixture = Fixture::start(FeatureLevel::V0_4).await;
+    let mut fixture = Fixture::start().await;
     let old = fixture.epoch().await;
-    fixture.recover().await;
+    fixture.recover(false).await;
     fixture.append(14).await;
     fixture.assert_diverges("with an epoch", old, KEPT).await;
     let lost = fixture.fetch(OLD_END, None, Duration::ZERO).await.error.unwrap();
@@ -176,9 +175,9 @@ async fn a_skipped_position_diverges_or_is_reported_as_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn aborted_batches_after_a_recovery_cause_no_false_divergence() {
-    let mut fixture = Fixture::start(REUSES_OFFSETS).await;
+    let mut fixture = Fixture::start().await;
     let old = fixture.epoch().await;
-    fixture.recover().await;
+    fixture.recover(true).await;
     let (broker, id) = (fixture.leader().await, TransactionalId::new("aborts").unwrap());
     let init = async || {
         let init = InitProducer { id: id.clone(), timeout: None, claim: None, request: 0 };

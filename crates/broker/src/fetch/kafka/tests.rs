@@ -33,9 +33,7 @@ pub(crate) async fn produce_kafka(node: &Node, body: &[u8]) {
 }
 
 pub(crate) async fn produce_kafka_to(node: &Node, partition: PartitionId, body: &[u8]) {
-    while !node.broker.core.has_level(FeatureLevel::KAFKA) {
-        sleep(Duration::from_millis(10)).await;
-    }
+    node.await_level(FeatureLevel::LATEST).await;
     let records = testing::framed(body);
     let permit = node.broker.admit_frame(records.len()).await.split(records.len());
     let request = produce::KafkaRequest {

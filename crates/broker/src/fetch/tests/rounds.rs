@@ -10,7 +10,7 @@ use std::time::Duration;
 #[tokio::test(start_paused = true)]
 async fn every_batch_of_a_shared_entry_is_read_from_memory_and_from_disk() {
     let node = start().await;
-    node.await_level(FeatureLevel::V0_2).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let (mut pending, mut expected) = (Vec::new(), Vec::new());
     for number in 0..20 {
         let stamp =

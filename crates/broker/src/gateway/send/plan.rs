@@ -49,7 +49,7 @@ impl<'a> Plan<'a> {
         let mut plan =
             Self { topic, batches: BTreeMap::new(), repeats: Vec::new(), records, bodies, timestamp };
         let max_bytes = topic.resolved.max_batch_bytes.min(gateway.core.max_batch_bytes);
-        let max_record_bytes = gateway.writer.max_record_bytes(topic);
+        let max_record_bytes = crate::produce::max_record_bytes(topic);
         let (mut keyless, mut ids, mut open_bytes) = (None, HashMap::new(), BTreeMap::new());
         for (index, record) in records.iter().enumerate() {
             let partition = match record.partition.or_else(|| {

@@ -3,9 +3,8 @@
 use super::*;
 use crate::admin::{ListAccess, Rule};
 use crate::context::Context;
-use crate::forward::wire::{encode_failure, unreadable_request};
 use crate::monitor::NodeFailure;
-use crate::testing::{Script, administrator};
+use crate::testing::administrator;
 use flotilla_types::{Principal, Quota};
 
 /// Its key maps to partition 3 of 6.
@@ -45,19 +44,6 @@ async fn a_lost_response_is_retried_and_causes_no_duplicate() {
     cluster.lose_next_answer();
     assert_eq!(send(&broker, &context()).await, Ok((3, 0)));
     assert_eq!(send(&broker, &context()).await, Ok((3, 1)));
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_leader_needs_an_upgrade() {
-    let (cluster, _, broker) = start().await;
-    let replies = vec![Some(Ok(encode_failure(&unreadable_request("unknown request"))))];
-    cluster.replace_script(Some(Script {
-        from: broker.node(),
-        name: "Produce".to_owned(),
-        replies,
-        attempts: 0,
-    }));
-    assert_eq!(send(&broker, &context()).await, Err((Reason::UnsupportedVersion, false)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -203,7 +203,7 @@ async fn small_pages_load_each_batch_once_and_travel_as_bytes() {
         validate_only,
         max_records,
     };
-    let request = crate::forward::wire::encode_request(&request, Duration::ZERO, true);
+    let request = crate::forward::wire::encode_request(&request, Duration::ZERO);
     let response = Arc::clone(cluster.broker(leader))
         .answer_forward(broker.node(), request, flotilla_types::trace::Carried::Absent)
         .await;

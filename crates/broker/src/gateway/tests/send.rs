@@ -1,8 +1,6 @@
 //! `Send` stores each record once, in the partition of its key.
 
 use super::*;
-use crate::forward::wire::{encode_failure, unreadable_request};
-use crate::testing::Script;
 use flotilla_filter::key_hash::partition_for;
 use flotilla_types::topic::Cleanup;
 
@@ -143,33 +141,6 @@ async fn a_partition_without_a_leader_fails_only_the_requests_for_it() {
     let page = read(&broker, after("")).await.unwrap();
     let unavailable: Vec<_> = page.unavailable.iter().map(|(partition, _)| partition.get()).collect();
     assert_eq!((page.records.len(), unavailable, page.is_at_end), (21, vec![0], false));
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_leader_needs_an_upgrade() {
-    let cluster = start(1).await;
-    let (_, broker) = leader_and_other(&cluster);
-    let replies = vec![Some(Ok(encode_failure(&unreadable_request("unknown request"))))];
-    let name = "Produce".to_owned();
-    cluster.replace_script(Some(Script { from: broker.node(), name, replies, attempts: 0 }));
-    assert_fails(send(&broker, &[record(0, 0)]).await, Reason::UnsupportedVersion, "needs an upgrade");
-}
-
-#[tokio::test(start_paused = true)]
-async fn below_level_17_partitions_are_added_only_when_no_retry_can_go_to_another_one() {
-    use flotilla_types::{FeatureLevel, LevelRange};
-    let builds = [Some(LevelRange::up_to(FeatureLevel::V0_3)); 3];
-    let cluster = Cluster::start_builds(&builds, |_| {}).await;
-    add_topic(&cluster, CreateTopic { partition_count: 2, replication_factor: 3, ..create("orders") }).await;
-    let broker = cluster.broker(NodeId(1));
-    send(broker, &[with_id("names its partition")]).await.unwrap();
-    grow(broker, 3).await.unwrap();
-    send(broker, &[NewRecord { partition: None, ..with_id("hashed") }]).await.unwrap();
-    for broker in cluster.brokers() {
-        assert_fails(grow(broker, 4).await, Reason::InvalidArgument, "deduplicates recent message IDs");
-    }
-    tokio::time::sleep(Duration::from_secs(302)).await;
-    grow(broker, 4).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

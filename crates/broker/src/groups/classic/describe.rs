@@ -6,7 +6,7 @@ use crate::groups::kafka::state_name;
 use crate::groups::lead::look;
 use flotilla_machine::groups::classic::{CONSUMER, encode_assignment, encode_subscription};
 use flotilla_machine::groups::{Group, GroupState, Groups};
-use flotilla_types::{Failure, FeatureLevel, GroupId, Reason};
+use flotilla_types::{Failure, GroupId, Reason};
 use std::net::SocketAddr;
 
 impl GroupCoordinator {
@@ -22,15 +22,13 @@ impl GroupCoordinator {
         let routes = self.routes();
         let confirmed =
             self.confirmed_shards(routes.coordinators.iter().map(|route| route.shard).collect()).await;
-        // Below this level, clients can describe only classic groups.
-        let has_types = self.has_level(FeatureLevel::KAFKA_ASSIGNMENT);
         let mut listed = Vec::new();
         for route in &routes.coordinators {
             if let Some(shard) = confirmed.get(&route.shard) {
                 look(shard, |groups| {
                     listed.extend(groups.iter().map(|(id, group)| {
                         let (state, protocol_type) = status(group);
-                        let (group_type, state) = if has_types && group.has_consumer_type() {
+                        let (group_type, state) = if group.has_consumer_type() {
                             ("consumer", state_name(group.state()))
                         } else {
                             ("classic", state.name())

@@ -20,7 +20,7 @@ use flotilla_machine::groups::mixed::{ClassicJoin, Upgrade};
 use flotilla_machine::groups::{self as rules, Command, Group, Partitions, Refusal, TEXT_MAX, kafka};
 use flotilla_raft::Shard;
 use flotilla_types::limits::SUBSCRIPTION_MAX_TOPICS;
-use flotilla_types::{FeatureLevel, GroupId, MemberId, PartitionId, Permission, Resource};
+use flotilla_types::{GroupId, MemberId, PartitionId, Permission, Resource};
 use std::collections::BTreeMap;
 
 /// The leader in join responses. No member has this id, because theirs end with a UUID.
@@ -35,8 +35,7 @@ const TOO_LARGE: &str = "its classic members exceed 4 MiB, or one of them subscr
 impl GroupCoordinator {
     /// Whether a classic member joins this group with [`Self::join_mixed`].
     pub(super) fn is_mixable(&self, shard: &Shard, id: &GroupId) -> bool {
-        self.has_level(FeatureLevel::V0_3)
-            && look(shard, |groups| groups.get(id).is_some_and(Group::has_kafka_members)).unwrap_or(false)
+        look(shard, |groups| groups.get(id).is_some_and(Group::has_kafka_members)).unwrap_or(false)
     }
 
     /// The command with which a KIP-848 member joins. It converts a group with classic members.
@@ -47,9 +46,7 @@ impl GroupCoordinator {
         profile: kafka::Profile,
     ) -> Result<Command, groups::Error> {
         let classic = look(shard, |groups| groups.classic(&join.group).cloned())?;
-        let is_convertible =
-            |group: &Classic| !group.members().is_empty() && self.has_level(FeatureLevel::V0_3);
-        let Some(classic) = classic.filter(is_convertible) else {
+        let Some(classic) = classic.filter(|group| !group.members().is_empty()) else {
             return Ok(Command::KafkaJoin(Box::new(join), profile));
         };
         let members = self.decode_members(&classic).map_err(|why| mismatch(&join.group, why))?;

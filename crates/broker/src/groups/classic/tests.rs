@@ -17,7 +17,7 @@ use bytes::Bytes;
 use flotilla_machine::groups::classic::{encode_assignment, encode_subscription};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{FeatureLevel, GroupId, PartitionId, Reason, TopicName};
+use flotilla_types::{GroupId, PartitionId, Reason, TopicName};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -49,8 +49,6 @@ async fn start_node() -> Node {
 
 async fn start_cluster() -> Cluster {
     let cluster = Cluster::start(3, |config| config.groups.coordinators = 1).await;
-    let has_level = |broker: &Arc<Broker>| broker.core.has_level(FeatureLevel::KAFKA_GROUPS);
-    cluster.until("the feature level", |cluster| cluster.brokers().all(has_level)).await;
     let topic = CreateTopic { partition_count: 2, replication_factor: 3, ..create("orders") };
     leader(&cluster).await.create_topic(&context(), topic).await.unwrap();
     cluster

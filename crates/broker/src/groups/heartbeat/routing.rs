@@ -7,6 +7,9 @@ use crate::forward::{Attempt, LeaderRequest, ResultOf, Retry};
 use futures::future::BoxFuture;
 use std::time::Duration;
 
+/// The heartbeats of this node that other nodes hold.
+const FORWARDS_HELD_MAX: u32 = 4096;
+
 impl LeaderRequest for Heartbeat {
     type Leader = Coordinator;
 
@@ -37,11 +40,9 @@ async fn forward(heartbeat: Heartbeat, attempt: Attempt<'_, Heartbeat>) -> Resul
     let config = &groups.config.groups;
     let permit = match max_wait.is_zero() {
         true => None,
-        false => Permit::take(
-            &groups.local.forwards_held,
-            config.forwards_held_max,
-            &groups.metrics.group_forwards_held,
-        ),
+        false => {
+            Permit::take(&groups.local.forwards_held, FORWARDS_HELD_MAX, &groups.metrics.group_forwards_held)
+        }
     };
     let Some(_permit) = permit else {
         let response =

@@ -98,7 +98,7 @@ pub struct HeartbeatAnswer {
     pub heartbeat_interval: Duration,
     /// How long a member may be silent.
     pub session_timeout: Duration,
-    /// How long this member's revocations may take; `None` = it has left, or an older node does not say.
+    /// How long this member's revocations may take; `None` = it has left.
     #[serde(default)]
     pub rebalance_timeout: Option<Duration>,
     /// `None` = as it was told before.
@@ -126,7 +126,7 @@ pub struct Assigned {
     pub assignment_epoch: u64,
     /// Where to go on; `None` = nothing was committed.
     pub committed: Option<u64>,
-    /// The leader epoch that was committed with the offset. Older nodes omit it.
+    /// The leader epoch that was committed with the offset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_epoch: Option<u64>,
 }

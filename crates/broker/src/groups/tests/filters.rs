@@ -1,10 +1,9 @@
-//! Group filters: admission of members, changes, failover and the feature level.
+//! Group filters: admission of members, changes and failover.
 
 use super::*;
 use crate::broker::Broker;
 use crate::testing::{Cluster, create};
 use FilterRequest::{Any, Require, Restore};
-use flotilla_types::{FeatureLevel, LevelRange, NodeId};
 
 const EU: &str = r#"route("eu.#")"#;
 const US: &str = r#"route("us.#")"#;
@@ -106,18 +105,4 @@ async fn a_change_ends_held_heartbeats_and_survives_a_failover() {
     assert_eq!(assigned_filter(&renew().await), Some(EU));
     set(broker, None, false).await.unwrap();
     assert_eq!(assigned_filter(&renew().await), None);
-}
-
-#[tokio::test(start_paused = true)]
-async fn group_filters_require_feature_level_6() {
-    let builds =
-        [LevelRange::SUPPORTED, LevelRange::SUPPORTED, LevelRange::up_to(FeatureLevel::QUEUE_CONTROL)];
-    let cluster = Cluster::start_builds(&builds.map(Some), |_| ()).await;
-    cluster.coordinator(&group()).await;
-    let broker = cluster.broker(NodeId(1));
-    let joined = broker.heartbeat(&context(), with(Require(EU.to_owned()), join("a", &["orders"]))).await;
-    for error in [joined.unwrap_err(), set(broker, Some(EU), true).await.unwrap_err()] {
-        assert!(error.describe().message.contains("feature level 6 is required"), "{error}");
-    }
-    broker.heartbeat(&context(), with(Any, join("a", &["orders"]))).await.unwrap();
 }

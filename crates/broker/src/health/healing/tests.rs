@@ -7,7 +7,7 @@ use crate::core::control::shard_state::Role;
 use crate::membership::RegisterStore;
 use crate::testing::{Cluster, context, create};
 use flotilla_store::{Identity, MemoryStore};
-use flotilla_types::{ClusterId, FeatureLevel};
+use flotilla_types::ClusterId;
 use std::time::Duration;
 
 const OBSERVER: NodeId = NodeId(1);
@@ -65,9 +65,6 @@ async fn partitions(cluster: &Cluster, filter: &str) -> Vec<PartitionState> {
 async fn a_lost_partition_has_no_leader_although_its_node_is_online() {
     let mut cluster = Cluster::start(3, |config| config.groups.coordinators = 1).await;
     let broker = cluster.broker(OBSERVER).clone();
-    cluster
-        .until("the feature level", |_| broker.core.require_level(FeatureLevel::GENERATIONS).is_ok())
-        .await;
     broker.create_topic(&context(), CreateTopic { partition_count: 3, ..create("single") }).await.unwrap();
     cluster.until("leaders", |_| broker.routes().partitions().all(|(_, _, p)| p.leader.is_some())).await;
     let lost = partitions(&cluster, "node=2").await;

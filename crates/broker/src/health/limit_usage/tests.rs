@@ -25,7 +25,7 @@ async fn start(change: impl FnOnce(&mut Config)) -> (Node, TopicName) {
     config.groups.coordinators = 1;
     change(&mut config);
     let node = Node::start(config).await;
-    node.await_level(FeatureLevel::V0_2).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let topic = node.topic("orders", 1, TopicSettings::default()).await;
     (node, topic)
 }

@@ -4,13 +4,12 @@
 use crate::compaction::chunks::{listed, missing_on};
 use crate::forward::Component;
 use crate::membership::MembershipManager;
-use crate::membership::copies::{CopyProgress, Demand, Grant, Leases, ReserveCopies};
+use crate::membership::copies::{CopyProgress, Demand, Grant, ReserveCopies};
 use crate::membership::load::record_bytes;
 use flotilla_machine::controller::{MemberState, ReplicaSet};
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::Shard;
-use flotilla_types::error::Describe;
-use flotilla_types::{Monotonic, NodeId, Reason, ReplicaId, ShardId};
+use flotilla_types::{Monotonic, NodeId, ReplicaId, ShardId};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -220,16 +219,6 @@ async fn reserve(manager: &MembershipManager, node: NodeId, demand: Demand) -> O
         return None;
     }
     let sender = manager.core.info.id;
-    match manager.send_within(node, ReserveCopies { sender, demand }, RESERVE_TIMEOUT).await {
-        Ok(grant) => Some(grant),
-        // An older build grants no leases, so each sender applies the limits alone.
-        Err(error) if error.describe().reason == Reason::InvalidArgument => {
-            let slots_max = manager.core.config.moves.large_copies_max;
-            Some(Leases::default().renew(sender, demand, slots_max, manager.core.clock.monotonic()))
-        }
-        Err(error) => {
-            tracing::debug!(%node, %error, "cannot reserve copies");
-            None
-        }
-    }
+    let granted = manager.send_within(node, ReserveCopies { sender, demand }, RESERVE_TIMEOUT).await;
+    granted.inspect_err(|error| tracing::debug!(%node, %error, "cannot reserve copies")).ok()
 }

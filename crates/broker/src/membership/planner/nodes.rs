@@ -4,7 +4,7 @@ use crate::core::control::Error;
 use crate::membership::MembershipManager;
 use crate::membership::layout::{Layout, REPLACE_AFTER};
 use flotilla_machine::controller::{Command, Controller};
-use flotilla_types::{FeatureLevel, LogIndex, NodeId};
+use flotilla_types::{LogIndex, NodeId};
 
 /// What a plan depends on besides the nodes' reports. Unlike a layout, its cost does not grow with the partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,9 +53,6 @@ pub(super) async fn plan_nodes(
     idle: &mut Option<Fingerprint>,
 ) -> Result<(), Error> {
     let fingerprint = Fingerprint::of(manager);
-    if manager.core.require_level(FeatureLevel::NODES).is_err() {
-        return Ok(());
-    }
     if idle.as_ref().is_some_and(|idle| fingerprint.follows(idle, manager)) {
         *idle = Some(fingerprint);
         return Ok(());

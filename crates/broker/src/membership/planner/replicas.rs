@@ -5,7 +5,7 @@ use crate::core::control::Error;
 use crate::membership::MembershipManager;
 use crate::membership::balancer::{BalancerStatus, Observed};
 use crate::membership::layout::{DiskReport, Layout, Policy, Usage};
-use flotilla_types::{FeatureLevel, Monotonic, NodeId};
+use flotilla_types::{Monotonic, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The balancer's state on the controller's leader. A new leader starts without it.
@@ -30,7 +30,7 @@ impl ReplicaPlanner {
         let (now, status) = (manager.core.clock.monotonic(), manager.balancer_status());
         manager.core.metrics.balancer_enabled.set(i64::from(status.is_enabled));
         self.observe(manager, settled.clone(), now);
-        if !status.is_enabled || manager.core.require_level(FeatureLevel::NODES).is_err() {
+        if !status.is_enabled {
             self.balanced = None;
             return Ok(());
         }

@@ -8,11 +8,9 @@ use crate::membership::NodeAction::{Approve, Cancel, Drain, Remove};
 use crate::membership::{JoinNode, MovePartition, NodeAction};
 use crate::testing::{Cluster, context, create};
 use flotilla_machine::controller::Controller;
-use flotilla_types::Reason::{
-    AlreadyExists, InvalidArgument, NotEnoughReplicas, NotFound, PermissionDenied, UnsupportedVersion,
-};
+use flotilla_types::Reason::{AlreadyExists, InvalidArgument, NotEnoughReplicas, NotFound, PermissionDenied};
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, LevelRange, NodeId, PartitionId, Reason, TopicName};
+use flotilla_types::{NodeId, PartitionId, Reason, TopicName};
 
 const TOO_FEW: &str = "partition orders/0 cannot move: its replication factor, 3, exceeds the number of nodes that \
     remain, 2; add a node, or lower the factor with `flotilla topic update --replication-factor`";
@@ -169,24 +167,4 @@ async fn only_approved_nodes_join_if_that_is_configured() {
     fixture.change(Approve, &[2]).await.unwrap();
     fixture.cluster.join(NodeId(2)).await;
     fixture.await_controller(&[1, 2], &[]).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn nodes_and_voters_do_not_change_below_their_feature_level() {
-    let build = Some(LevelRange::up_to(FeatureLevel::GENERATIONS));
-    let fixture =
-        Fixture::on(Cluster::start_builds(&[build; 4], |config| config.groups.coordinators = 1).await, 1)
-            .await;
-    for request in [
-        Request::Change(Drain, &[4]),
-        Request::Move("orders", 0, &[2]),
-        Request::Factor(2),
-        Request::Join(Some(5), 5),
-    ] {
-        assert_eq!(refusal(&fixture, request).await.0, UnsupportedVersion, "{request:?}");
-    }
-    fixture.start_move(fixture.shard, &[4]).await;
-    fixture.settled_on(fixture.shard, &[4]).await;
-    tokio::time::sleep(3 * fixture.broker().core.config.plan_interval).await;
-    assert_eq!(fixture.broker().membership.layout().unwrap().controller.target, [1, 2, 3, 4].map(NodeId));
 }

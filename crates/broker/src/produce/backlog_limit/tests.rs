@@ -11,8 +11,7 @@ use crate::transactions::{Holder, InitProducer};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
-    Action, FeatureLevel, LevelRange, NodeId, ProducerEpoch, ProducerId, ProducerStamp, Reason, Sequence,
-    TopicName, TransactionalId,
+    Action, NodeId, ProducerEpoch, ProducerId, ProducerStamp, Reason, Sequence, TopicName, TransactionalId,
 };
 use serde_json::json;
 
@@ -284,17 +283,6 @@ async fn coordinators_are_polled_only_while_a_topic_has_a_limit() {
         node.topic(name, 1, settings).await;
         next_poll().await;
         assert_eq!(!limiter.offsets.read().is_empty(), polls);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn max_backlog_requires_feature_level_7() {
-    let builds = [LevelRange::SUPPORTED, LevelRange::SUPPORTED, LevelRange::up_to(FeatureLevel::FILTERS)];
-    let cluster = Cluster::start_builds(&builds.map(Some), |_| ()).await;
-    for validate_only in [true, false] {
-        let request = CreateTopic { config: limited(), validate_only, ..create("orders") };
-        let error = cluster.broker(NodeId(1)).create_topic(&context(), request).await.unwrap_err();
-        assert!(error.describe().message.contains("feature level 7 is required"), "{error}");
     }
 }
 

@@ -1,16 +1,15 @@
-//! Kafka batches on in-process nodes: order, retries, limits, authorization and rolling upgrades.
+//! Kafka batches on in-process nodes: order, retries, limits, authorization and failover.
 
 use super::*;
 use crate::Broker;
 use crate::admin::{CreateTopic, Rule};
-use crate::membership::FeatureUpdate;
 use crate::produce::Answer;
-use crate::testing::{Cluster, Node, administrator, batch, config, context, create};
+use crate::testing::{Cluster, Node, administrator, append_unchecked, batch, config, context, create};
 use flotilla_store::Store;
 use flotilla_types::error::Describe;
 use flotilla_types::record::kafka::{Codec, testing};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{FeatureLevel, IndexRow, LevelRange, NodeId, Offset, Principal, Quota};
+use flotilla_types::{IndexRow, NodeId, Offset, Principal, Quota};
 
 /// Later than the test clock.
 const FUTURE: i64 = 4_000_000_000_000;
@@ -110,8 +109,6 @@ async fn a_batch_cannot_overtake_one_that_was_rejected_before_the_topic_existed(
 #[tokio::test(start_paused = true)]
 async fn a_batch_behind_one_that_arrived_before_the_election_is_retriable() {
     let cluster = Cluster::start(3, |config| config.balance_moves = 0).await;
-    let is_ready = |cluster: &Cluster| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA));
-    cluster.until("the feature level", is_ready).await;
     let topic = CreateTopic { replication_factor: 3, ..create("orders") };
     cluster.broker(NodeId(1)).create_topic(&context(), topic).await.unwrap();
     let first = leader(&cluster).await;
@@ -201,32 +198,17 @@ async fn acls_and_quotas_apply() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn kafka_batches_require_the_upgrade_and_are_deduplicated_after_a_failover() {
-    let old = Some(LevelRange::up_to(FeatureLevel::SETTLEMENTS));
-    let mut cluster = Cluster::start_builds(&[old; 3], |config| config.groups.coordinators = 1).await;
+async fn batches_are_deduplicated_and_indexed_after_a_failover() {
+    let mut cluster = Cluster::start(3, |config| config.groups.coordinators = 1).await;
     let create = CreateTopic { replication_factor: 3, ..create("orders") };
     cluster.broker(NodeId(1)).create_topic(&context(), create).await.unwrap();
     let native = async |broker: &Broker| {
         let permit = broker.admit(100, Duration::ZERO).await.unwrap();
         broker.produce(&context(), batch(&orders(), &["v"], None), permit).await.await.unwrap()
     };
-    let broker = cluster.broker(leader(&cluster).await);
-    native(broker).await;
-    assert_eq!(send(broker, sequenced(0)).await, Err(Reason::UnsupportedVersion));
-
-    for node in cluster.ids() {
-        cluster.restart(node, LevelRange::SUPPORTED).await;
-        leader(&cluster).await;
-    }
-    cluster.until("readiness", |cluster| cluster.brokers().all(|broker| broker.core.is_ready())).await;
-    let finalize = FeatureUpdate::Finalize { without: Vec::new() };
-    cluster.broker(NodeId(1)).update_features(&context(), finalize).await.unwrap();
-    cluster
-        .until("the level", |cluster| {
-            cluster.brokers().all(|broker| broker.core.has_level(FeatureLevel::KAFKA))
-        })
-        .await;
     let first = leader(&cluster).await;
+    // The first releases did not index timestamps.
+    append_unchecked(cluster.broker(first), &orders(), crate::testing::record(b"v", None)).await;
     // The record has a timestamp delta of 5.
     let timestamp = native(cluster.broker(first)).await.append_time + 5;
     assert_eq!(send(cluster.broker(first), sequenced(0)).await, Ok(2));

@@ -25,9 +25,7 @@ pub(super) fn settings(subject: &str, schema_framing: Option<SchemaFraming>, mes
 
 pub(super) async fn start() -> Node {
     let node = Node::start(config()).await;
-    while node.broker.core.require_level(FeatureLevel::V0_2).is_err() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    node.await_level(flotilla_types::FeatureLevel::LATEST).await;
     register(&node.broker, schema("shop", Format::Protobuf, SHOP)).await.unwrap();
     node
 }

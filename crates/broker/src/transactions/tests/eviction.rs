@@ -14,7 +14,7 @@ async fn node(change: impl FnOnce(&mut Config)) -> Node {
     change(&mut config);
     let node = Node::start(config).await;
     node.topic("orders", 1, TopicSettings::default()).await;
-    node.await_level(FeatureLevel::V0_2).await;
+    node.await_level(FeatureLevel::LATEST).await;
     node
 }
 

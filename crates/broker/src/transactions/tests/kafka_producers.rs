@@ -13,9 +13,7 @@ use crate::transactions::kafka::Error;
 use crate::transactions::lead::look;
 use flotilla_types::error::Describe;
 use flotilla_types::record::kafka::testing;
-use flotilla_types::{
-    FeatureLevel, LevelRange, NodeId, Offset, PartitionId, Principal, ProducerEpoch, ProducerId, Reason,
-};
+use flotilla_types::{NodeId, Offset, PartitionId, Principal, Reason};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,8 +21,6 @@ const TIMEOUT_MS: i32 = 300_000;
 
 async fn start(nodes: u32) -> Cluster {
     let cluster = Cluster::start(nodes, |config| config.groups.coordinators = 1).await;
-    let has_level = |broker: &Arc<Broker>| broker.has_level(FeatureLevel::KAFKA_TRANSACTIONS);
-    cluster.until("the feature level", |cluster| cluster.brokers().all(has_level)).await;
     let orders = CreateTopic { partition_count: 3, replication_factor: nodes, ..create("orders") };
     cluster.broker(NodeId(1)).create_topic(&context(), orders).await.unwrap();
     for partition in 0..3 {
@@ -311,7 +307,7 @@ async fn a_transaction_continues_on_new_leaders() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_require_a_valid_timeout_a_permission_and_the_feature_level() {
+async fn requests_require_a_valid_timeout_and_a_permission() {
     let cluster = start(1).await;
     let mut client = Client::start(&cluster, 1).await;
     for timeout_ms in [-1, 0, 900_001] {
@@ -322,22 +318,13 @@ async fn requests_require_a_valid_timeout_a_permission_and_the_feature_level() {
     client.context.principal = Principal::Named("stranger".into());
     assert_eq!(client.broker.list_kafka_transactions(&client.context).await, Ok(Vec::new()));
 
-    let outdated =
-        Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::KAFKA_GROUPS))], |_| ()).await;
-    let broker = outdated.broker(NodeId(1));
-    outdated.until("the feature level", |_| broker.has_level(FeatureLevel::KAFKA_GROUPS)).await;
-    let early =
-        Client::new(broker, &Holder { id: id("t"), producer: ProducerId(1), epoch: ProducerEpoch(0) });
-    for (cluster, client, expected) in
-        [(&cluster, client, Reason::PermissionDenied), (&outdated, early, Reason::UnsupportedVersion)]
-    {
-        let Client { broker, context, .. } = &client;
-        assert_eq!(client.rejections(cluster).await, [expected; 5]);
-        assert_eq!(reason(client.bump().await.map(|next| next.holder)), expected);
-        assert_eq!(reason(broker.describe_kafka_transaction(context, &id("t")).await), expected);
-        let producers = broker.describe_kafka_producers(context, &topic(), PartitionId(0)).await;
-        assert_eq!(producers.unwrap_err().reason, expected);
-    }
+    let expected = Reason::PermissionDenied;
+    let Client { broker, context, .. } = &client;
+    assert_eq!(client.rejections(&cluster).await, [expected; 5]);
+    assert_eq!(reason(client.bump().await.map(|next| next.holder)), expected);
+    assert_eq!(reason(broker.describe_kafka_transaction(context, &id("t")).await), expected);
+    let producers = broker.describe_kafka_producers(context, &topic(), PartitionId(0)).await;
+    assert_eq!(producers.unwrap_err().reason, expected);
 }
 
 #[tokio::test(start_paused = true)]
@@ -352,7 +339,6 @@ async fn a_waiting_request_shares_an_entry_with_the_completion_of_the_previous_t
         ("a request that is cancelled", State::CompleteCommit),
     ] {
         let cluster = start(3).await;
-        cluster.until("the level", |all| all.brokers().all(|node| node.has_level(FeatureLevel::V0_3))).await;
         let stale = Client::start(&cluster, TIMEOUT_MS).await;
         let client = stale.reconnect();
         client.add(&[0, 1, 2]).await.unwrap();

@@ -4,23 +4,14 @@ use super::*;
 use crate::forward::wire::encode_failure;
 use crate::monitor::{NODE_TIMEOUT, NodeFailure};
 use crate::testing::Script;
-use flotilla_types::{Failure, FeatureLevel, LevelRange};
+use flotilla_types::Failure;
 
 #[tokio::test(start_paused = true)]
 async fn an_abort_affects_only_its_epoch() {
-    for level in [FeatureLevel::KAFKA, FeatureLevel::KAFKA_GROUPS] {
-        abort_one_epoch(level).await;
-    }
-}
-
-async fn abort_one_epoch(level: FeatureLevel) {
-    let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(level)); 3], |_| ()).await;
+    let cluster = Cluster::start(3, |_| ()).await;
     let (by, context) = (NodeId(1), context());
     let topic = CreateTopic { partition_count: 1, replication_factor: 3, ..create("orders") };
     cluster.broker(by).create_topic(&context, topic).await.unwrap();
-    while cluster.broker(NodeId(2)).core.require_level(level).is_err() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
     let abort = async |holder: &Holder| {
         let only = Some((holder.producer, holder.epoch));
         cluster.broker(NodeId(2)).abort_transaction(&context, holder.id.clone(), only).await

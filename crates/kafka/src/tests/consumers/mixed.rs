@@ -4,7 +4,7 @@ use super::*;
 use bytes::{BufMut, Bytes};
 use flotilla_testkit::eventually;
 use flotilla_types::random::Seeded;
-use flotilla_types::{FeatureLevel, LevelRange, Random};
+use flotilla_types::{FeatureLevel, Random};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest};
 use parking_lot::Mutex;
@@ -323,20 +323,8 @@ async fn an_assignor_that_needs_its_user_data_is_not_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_is_not_converted_while_a_node_runs_an_older_build() {
-    let (old, new) = (Some(LevelRange::up_to(FeatureLevel::V0_2)), Some(LevelRange::SUPPORTED));
-    let cluster = clusters::start(&[new, new, old], FeatureLevel::V0_2).await;
-    let client = &mut clusters::connect(&cluster, cluster.coordinator(&group()).await).await;
-    let member = Member::join(client, join("new")).await;
-    assert_eq!(client.call(3, &classic_join("", &Owned::new())).await.error_code, 23);
-    assert_eq!(code(client, member.request().with_member_epoch(-1)).await, 0);
-    enter(client, "", &[]).await;
-    assert_eq!(code(client, join("new")).await, 69);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_new_coordinator_continues_the_rebalance_of_a_mixed_group() {
-    let cluster = clusters::start(&[Some(LevelRange::SUPPORTED); 3], FeatureLevel::V0_3).await;
+    let cluster = clusters::start().await;
     let leader = cluster.coordinator(&group()).await;
     let client = &mut clusters::connect(&cluster, leader).await;
     let (old, _) = enter(client, "", &[]).await;

@@ -109,7 +109,7 @@ async fn members_follow_a_pause_but_prevent_a_seek() {
 async fn a_group_config_sets_the_session_timeout() {
     for (value, code, seconds) in [("10000", 0, 10), ("120000", 0, 120), ("5999", 40, 45)] {
         let (node, mut client) = start().await;
-        node.await_level(flotilla_types::FeatureLevel::V0_3).await;
+        node.await_level(flotilla_types::FeatureLevel::LATEST).await;
         let mut request = crate::tests::admin::alter(GROUP, &[("consumer.session.timeout.ms", 0, value)]);
         request.resources[0].resource_type = 32;
         assert_eq!(client.call(1, &request).await.responses[0].error_code, code);

@@ -6,10 +6,8 @@ use crate::tests::{Client, TOPIC, service};
 use flotilla_broker::routes::Routes;
 use flotilla_broker::testing::{self, Cluster};
 use flotilla_testkit::eventually;
-use flotilla_types::{FeatureLevel, LevelRange, NodeId, TransactionalId};
-use kafka_protocol::messages::{
-    ApiVersionsRequest, FindCoordinatorRequest, ListTransactionsRequest, ProducerId,
-};
+use flotilla_types::TransactionalId;
+use kafka_protocol::messages::{FindCoordinatorRequest, ListTransactionsRequest, ProducerId};
 
 /// Checks AddPartitionsToTxn, AddOffsetsToTxn and EndTxn against the code for each version.
 async fn assert_rejected(client: &mut Client, producer: Producer, by_version: [i16; 4]) {
@@ -117,10 +115,6 @@ async fn invalid_ids_and_timeouts_are_rejected() {
 #[tokio::test(start_paused = true)]
 async fn only_the_coordinator_serves_a_transactional_id() {
     let cluster = Cluster::start(3, |_| {}).await;
-    eventually("the expected state", || {
-        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA_TRANSACTIONS))
-    })
-    .await;
     let has_leaders = |routes: &Routes| {
         !routes.coordinators.is_empty() && routes.coordinators.iter().all(|shard| shard.leader.is_some())
     };
@@ -140,21 +134,4 @@ async fn only_the_coordinator_serves_a_transactional_id() {
     for (mut client, count) in [(coordinator, 1), (other, 0)] {
         assert_eq!(client.call(1, &ListTransactionsRequest::default()).await.transaction_states.len(), count);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_apis_are_unavailable_below_their_feature_level() {
-    let cluster =
-        Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::KAFKA_GROUPS)); 3], |_| {}).await;
-    eventually("the expected state", || {
-        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA_GROUPS))
-    })
-    .await;
-    let mut client = Client::connect(service(cluster.broker(NodeId(1))).await, testing::context());
-    let advertised = client.call(4, &ApiVersionsRequest::default()).await.api_keys;
-    assert!(!advertised.iter().any(|api| matches!(api.api_key, 24..=26 | 28 | 61 | 65 | 66)));
-    assert_eq!(client.call(4, &Producer::new(ID).init_request(TIMEOUT_MS)).await.error_code, 35);
-    client.send(3, &Producer::new(ID).end(true)).await;
-    let error = client.closed().await.unwrap_err().to_string();
-    assert!(error.starts_with("EndTxn requires feature level 12"), "{error}");
 }

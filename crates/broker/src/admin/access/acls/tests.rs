@@ -1,12 +1,12 @@
-//! Changes of ACLs across the upgrade to feature level 16, and the changes that are refused.
+//! Changes of ACLs, and the changes that are refused.
 
 use super::*;
 use crate::access::scram;
 use crate::testing::{Cluster, Node, administrator, config, context};
+use flotilla_types::FeatureLevel;
+use flotilla_types::Reason;
 use flotilla_types::error::Describe;
 use flotilla_types::scram::Mechanism;
-use flotilla_types::{LevelRange, Reason};
-use std::time::Duration;
 
 fn adding(acls: &str) -> AclChanges {
     AclChanges::adding(acls.split("; ").map(|acl| acl.parse().unwrap()).collect())
@@ -17,17 +17,9 @@ fn caller() -> Context {
 }
 
 #[tokio::test(start_paused = true)]
-async fn level_15_stores_only_what_its_nodes_understand() {
-    let (old, new) = (Some(LevelRange::up_to(FeatureLevel::V0_2)), Some(LevelRange::SUPPORTED));
-    let cluster = Cluster::start_builds(&[new, old, old], |_| ()).await;
+async fn legacy_operations_are_listed_applied_and_revoked() {
+    let cluster = Cluster::start(3, |_| ()).await;
     let (broker, admin) = (cluster.broker(NodeId(1)), administrator());
-    while !broker.has_level(FeatureLevel::V0_2) {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    for acls in ["p deny:read topic:t", "p kafka:read topic:t", "p read topic:t; p read topic:u"] {
-        let refused = broker.change_acls(&admin, adding(acls)).await.unwrap_err().describe();
-        assert_eq!(refused.reason, Reason::UnsupportedVersion, "{acls}");
-    }
     for acl in ["p legacy:describe_configs topic:t", "p read,legacy:alter_configs topic:t"] {
         broker.change_acls(&admin, adding(acl)).await.unwrap();
         assert_eq!(broker.list_acls(&admin, ListAccess::default()).await.unwrap().items, adding(acl).add);
@@ -40,7 +32,7 @@ async fn level_15_stores_only_what_its_nodes_understand() {
 #[tokio::test(start_paused = true)]
 async fn an_acl_that_cannot_apply_is_refused_with_its_batch() {
     let node = Node::start(config()).await;
-    node.await_level(FeatureLevel::V0_3).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let broker = &node.broker;
     broker.change_acls(&administrator(), adding("p admin cluster; q write group:g")).await.unwrap();
     for (acl, reason) in [
@@ -63,7 +55,7 @@ async fn an_acl_that_cannot_apply_is_refused_with_its_batch() {
 #[tokio::test(start_paused = true)]
 async fn a_kafka_administrator_cannot_change_native_operations() {
     let node = Node::start(config()).await;
-    node.await_level(FeatureLevel::V0_3).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let broker = &node.broker;
     broker.change_acls(&administrator(), adding("p kafka:all cluster; root admin cluster")).await.unwrap();
     broker.current_routes().await.unwrap();
@@ -85,7 +77,7 @@ async fn a_kafka_administrator_cannot_change_native_operations() {
 #[tokio::test(start_paused = true)]
 async fn a_kafka_administrator_cannot_set_the_password_of_an_administrator() {
     let node = Node::start(config()).await;
-    node.await_level(FeatureLevel::V0_3).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let acls =
         "p kafka:all cluster; root admin cluster; suspended admin cluster; suspended deny:admin cluster";
     node.broker.change_acls(&administrator(), adding(acls)).await.unwrap();
@@ -100,7 +92,7 @@ async fn a_kafka_administrator_cannot_set_the_password_of_an_administrator() {
 #[tokio::test(start_paused = true)]
 async fn a_denial_names_its_cause() {
     let node = Node::start(config()).await;
-    node.await_level(FeatureLevel::V0_3).await;
+    node.await_level(FeatureLevel::LATEST).await;
     let acls =
         adding("p kafka:alter topic:partial; p alter topic:denied; p deny:kafka:alter_configs topic:denied");
     node.broker.change_acls(&administrator(), acls).await.unwrap();
@@ -118,7 +110,7 @@ async fn a_denial_names_its_cause() {
 #[tokio::test(start_paused = true)]
 async fn both_names_of_an_anonymous_client_have_the_same_verdict() {
     let node = Node::start(config()).await;
-    node.await_level(FeatureLevel::V0_3).await;
+    node.await_level(FeatureLevel::LATEST).await;
     node.broker.change_acls(&administrator(), adding("* read topic:a; * kafka:read topic:b")).await.unwrap();
     for name in [ANONYMOUS, KAFKA_ANONYMOUS] {
         for (topic, is_allowed) in [("topic:a", false), ("topic:b", true)] {

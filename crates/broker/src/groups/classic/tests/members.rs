@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::groups::{GroupState, Heartbeat, MemberState, Seek, SeekTo, Subscription, cause};
 use crate::queue::UpdateQueue;
 use crate::testing::{batch, group_heartbeat};
-use flotilla_types::{LevelRange, Offset, Principal};
+use flotilla_types::{Offset, Principal};
 
 fn grpc_join() -> Heartbeat {
     Heartbeat {
@@ -91,7 +91,7 @@ async fn an_invalid_join_creates_no_group() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_request_requires_a_permission_and_the_feature_level() {
+async fn every_request_requires_a_permission() {
     let Node { broker, .. } = &start_node().await;
     let member = identity(&first_member(broker).await);
     let stranger = Context { principal: Principal::Named("stranger".into()), ..context() };
@@ -100,10 +100,6 @@ async fn every_request_requires_a_permission_and_the_feature_level() {
     assert_eq!(all_requests(broker, &stranger, &member).await, [Some(Reason::PermissionDenied); 9]);
     assert_eq!(broker.list_kafka_groups(&stranger).await.unwrap().len(), 0);
     assert_eq!(broker.list_kafka_groups(&context()).await.unwrap().len(), 1);
-
-    let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::KAFKA))], |_| ()).await;
-    let old = leader(&cluster).await;
-    assert_eq!(all_requests(&old, &context(), &member).await, [Some(Reason::UnsupportedVersion); 9]);
 }
 
 #[tokio::test(start_paused = true)]
