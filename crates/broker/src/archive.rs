@@ -2,7 +2,7 @@
 //!
 //! | module | runs on | task |
 //! | --- | --- | --- |
-//! | `point`, `piece`, `succession`, `state`, `setting` | | the formats in the bucket and in the controller's settings |
+//! | `point`, `piece`, `succession`, `state`, `setting`, `damage` | | the formats in the bucket and in the controller's settings |
 //! | `identity` | every node | checks that its bucket is the cluster's archive |
 //! | `adoption` | the controller's leader | makes a bucket the cluster's archive |
 //! | `sealing`, `merging` | a partition's leader | upload records as remote chunks, and combine small ones |
@@ -15,7 +15,7 @@
 //! | `retention`, `sweep` | the controller's leader | decide which points expire, and delete their objects |
 //! | `replay`, `verify`, `restore` | any node, or offline | read a restore point |
 //! | `restrictions` | a restore, and the controller's leader | finds the access that was withdrawn after a point |
-//! | `findings` | the controller's leader | stores the damage that was found, and verifies points regularly |
+//! | `findings`, `verification` | the controller's leader | store the damage that was found, and verify points regularly |
 //!
 //! The bucket stores what a new replica receives: a checkpoint, the log entries after it, and the chunks. No feature
 //! therefore needs export code. Uploads are asynchronous, so an outage of the bucket only makes the last point older. The
@@ -26,6 +26,7 @@
 
 pub(crate) mod adoption;
 pub(crate) mod cut;
+mod damage;
 mod error;
 pub(crate) mod findings;
 pub(crate) mod flush;
@@ -47,6 +48,7 @@ pub mod succession;
 pub(crate) mod sweep;
 mod tiering;
 pub(crate) mod upload;
+mod verification;
 mod verify;
 
 pub use error::Error;
@@ -60,9 +62,9 @@ use crate::core::Core;
 use crate::core::control::{self, ControlComponent};
 use crate::core::objects::{Budget, Objects};
 use crate::fetch::Reader;
-use crate::forward::{Handler, RequestError};
+use crate::forward::Handler;
 use crate::membership::MembershipManager;
-use flotilla_types::{ChunkId, FeatureLevel, Monotonic, ShardId};
+use flotilla_types::{ChunkId, Monotonic, ShardId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -122,8 +124,8 @@ pub(crate) struct Archiver {
     history_checked_at: Mutex<Option<Monotonic>>,
     /// How long the nodes took to confirm the last hold. Zero if one did not respond.
     hold_latency: Mutex<Duration>,
-    /// The findings that the controller's leader has not stored yet, because it is unavailable or of release 0.2.0.
-    unstored: Mutex<Vec<findings::Finding>>,
+    /// The findings that the controller's leader has not stored yet, because it is unavailable.
+    unstored: Mutex<Vec<damage::Finding>>,
     budget: Budget,
 }
 
@@ -187,7 +189,6 @@ impl Archiver {
     /// [`Self::confirmed_objects`].
     fn cluster_objects(&self) -> Result<&Objects, Error> {
         let objects = self.objects()?;
-        self.core.require_level(FeatureLevel::V0_2).map_err(control::Error::remote)?;
         self.core.read_controller(state::check)??;
         match self.core.read_controller(state::url)? {
             Some(url) if url == objects.url() => Ok(objects),

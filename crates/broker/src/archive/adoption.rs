@@ -1,6 +1,6 @@
 //! Makes the bucket of the controller's leader the cluster's archive: the first one, a new URL, or on an operator's request.
 
-use super::findings::{VERIFICATION, Verification};
+use super::damage::Verification;
 use super::identity::{CONFLICT, FindObjects, Witness};
 use super::piece::PackId;
 use super::state::{self, Progress};
@@ -8,9 +8,9 @@ use super::{Archiver, Error, point, setting};
 use crate::core::control::reports::GetReport;
 use crate::core::control::{self, ControllerLeader, ShardLeader};
 use crate::core::objects::{Objects, chunk_key};
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::forward::{Component, Retry, Wire, declare_request};
 use flotilla_store::PutMode;
-use flotilla_types::{ChunkId, FeatureLevel, LogIndex, ShardId};
+use flotilla_types::{ChunkId, LogIndex, ShardId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -51,7 +51,6 @@ impl Archiver {
         if self.core.read_controller(state::url)?.is_none() {
             self.objects()?;
         }
-        self.core.require_level(FeatureLevel::V0_2).map_err(control::Error::remote)?;
         Ok(self.call(AdoptArchive).await.map(drop)?)
     }
 
@@ -98,7 +97,7 @@ impl Archiver {
             return Err(error);
         }
         self.agree_on_retention().await?;
-        self.update(&VERIFICATION, Verification::restart).await?;
+        self.update(&state::VERIFICATION, Verification::restart).await?;
         let (since, anchor) = (core.clock.wall(), Some(anchor));
         let restart = |progress: &mut Progress| {
             *progress =

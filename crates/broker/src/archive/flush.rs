@@ -1,10 +1,8 @@
 //! Requests a restore point now: for an operator, or before data is destroyed on purpose.
 
-use super::findings::Verification;
 use super::{Archiver, Error, state};
 use crate::core::control::{self, ControllerLeader};
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
-use flotilla_types::FeatureLevel;
+use crate::forward::{Component, Retry, Wire, declare_request};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -40,7 +38,6 @@ impl Archiver {
     /// Starts a round, and returns the lowest number of a point that has everything that was acknowledged before.
     pub async fn flush(&self) -> Result<u64, Error> {
         self.objects()?;
-        self.core.require_level(FeatureLevel::V0_2).map_err(control::Error::remote)?;
         Ok(self.call(RequestPoint).await?)
     }
 
@@ -58,7 +55,7 @@ impl Archiver {
             progress()?;
             let number = self.flush().await?;
             while progress()?.number() < number
-                || !self.core.read_controller(Verification::of)?.findings.is_empty()
+                || !self.core.read_controller(state::verification)?.findings.is_empty()
             {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

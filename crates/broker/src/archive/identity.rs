@@ -12,18 +12,14 @@
 
 use super::piece::PackId;
 use super::point::{self, Point};
-use super::setting::Setting;
-use super::state::{self, Progress};
+use super::state::{self, ANNOUNCED, Progress};
 use super::{Archiver, Error};
-use crate::core::gather::NodeFailure;
 use crate::core::objects::{Objects, chunk_key};
 use crate::forward::{Wire, declare_request};
 use flotilla_types::{ChunkId, NodeId, ShardId};
 use futures::future::try_join_all;
 use std::time::Duration;
 
-/// The setting with the ids of the last points that the controller's leaders have tried to write.
-pub(super) const ANNOUNCED: Setting<Vec<u64>> = Setting::new("archive.announced");
 const ANNOUNCED_MAX: usize = 8;
 /// The object that a cluster writes when a copy of it has taken over the archive. No cluster deletes while it exists.
 pub(super) const CONFLICT: &str = "conflict";
@@ -145,10 +141,8 @@ impl Archiver {
         let mut is_needed = witness == Witness::Required && !others.is_empty();
         others.sort_by_key(|node| !self.is_responsive(*node));
         for node in others {
-            let (found, missing) =
-                core.gather(self, core.peers.timeout, [(node, request.clone())]).await.partial();
-            // A rolling upgrade must not stop the local retention.
-            if found.get(&node) == Some(&true) || missing.get(&node) == Some(&NodeFailure::NeedsUpgrade) {
+            let (found, _) = core.gather(self, core.peers.timeout, [(node, request.clone())]).await.partial();
+            if found.get(&node) == Some(&true) {
                 return Ok(());
             }
             is_needed |= !found.is_empty();

@@ -61,7 +61,7 @@ pub(super) fn apply(state: &mut State, restrictions: &[Restriction]) -> Result<(
     for restriction in restrictions {
         let last = state.applied().unwrap_or_default();
         let at = LogId { term: last.term, index: last.index.next() };
-        let level = state.controller().map_or(FeatureLevel::BASE, machine::controller::Controller::level);
+        let level = state.controller().map_or(FeatureLevel::OLDEST, machine::controller::Controller::level);
         let applied = state.apply(at, &machine::Command::Controller(restriction.command(level)));
         let why = match applied.map(|applied| applied.outcome) {
             Ok(machine::Outcome::Controller(Outcome::Refused(refusal))) => refusal.to_string(),

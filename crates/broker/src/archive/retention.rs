@@ -4,8 +4,8 @@
 //! not continue a shard from the bucket, because it must work while the bucket is down.
 
 use super::point::{self, Point};
-use super::setting::Setting;
-use super::{Archiver, Error, state};
+use super::state::{self, HELD, RETENTION};
+use super::{Archiver, Error};
 use crate::config::ArchiveConfig;
 use crate::core::Core;
 use crate::core::control::ControllerLeader;
@@ -17,10 +17,6 @@ use flotilla_types::{LogIndex, NodeId, Offset, ShardId, shell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The setting with the retention at the last sweep, in milliseconds.
-pub(super) const RETENTION: Setting<u64> = Setting::new("archive.retention_ms");
-/// The setting with the numbers of the points that are kept until an operator releases them.
-pub(super) const HELD: Setting<BTreeSet<u64>> = Setting::new("archive.held");
 /// A recovery must not depend on the bucket, so its plan waits only this long.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most topics that the notes of a plan name.

@@ -13,9 +13,9 @@ use super::state::{PREDECESSORS, Predecessor};
 use super::succession::{CHECK_INTERVAL, Directory, Successor};
 use super::{Archiver, Error};
 use crate::core::control::{self, ControllerLeader};
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::forward::{Component, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, Controller, Retirement};
-use flotilla_types::{FeatureLevel, LogIndex, ShardId, TopicId};
+use flotilla_types::{LogIndex, ShardId, TopicId};
 use std::time::Duration;
 
 /// The longest grace period. Producers are refused meanwhile.
@@ -61,7 +61,6 @@ impl Archiver {
             return Err(control::Error::invalid("grace", grace, "expected at most 1h").into());
         }
         self.objects()?;
-        self.core.require_level(FeatureLevel::V0_4).map_err(control::Error::remote)?;
         let version = self.call(RetireCluster { grace_ms: grace.as_millis() as u64 }).await?;
         self.core.spread(version).await;
         Ok(())
@@ -262,7 +261,7 @@ impl Archiver {
             last_point,
             successor,
         }));
-        if is_leader && successor.is_some() && !is_recorded && self.core.has_level(FeatureLevel::V0_4) {
+        if is_leader && successor.is_some() && !is_recorded {
             let last_point = recorded.and_then(|of| of.last_point);
             self.set_retirement(Some(Retirement { grace_ms: 0, last_point, successor })).await?;
             self.point_requested.notify_one();

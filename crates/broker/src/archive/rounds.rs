@@ -3,7 +3,7 @@
 //! The point is written with a create-only request, which fences an outdated leader.
 
 use super::cut::Cut;
-use super::findings::{VERIFICATION, Verification};
+use super::damage::Verification;
 use super::identity::{CONFLICT, FindObjects, Witness, exist};
 use super::point::{self, Point, RemovedTopic, ShardBackup};
 use super::upload::{UPLOAD_TIMEOUT, UploadShards, Uploaded};
@@ -35,9 +35,7 @@ impl Archiver {
                 (due, backoff) = (clock.monotonic(), BACKOFF_MIN);
             }
             let started = clock.monotonic();
-            let controller =
-                self.core.led(ShardId::CONTROLLER).filter(|_| self.core.has_level(FeatureLevel::V0_2));
-            let Some(term) = controller.map(|shard| shard.leadership().term) else {
+            let Some(term) = self.core.led(ShardId::CONTROLLER).map(|shard| shard.leadership().term) else {
                 (previous, access, due) = (None, None, started.plus(CHECK_INTERVAL));
                 continue;
             };
@@ -168,7 +166,7 @@ impl Archiver {
         earlier: &BTreeMap<ShardId, ShardBackup>,
         has_failed: &mut bool,
     ) -> Result<Uploaded, Error> {
-        let verification: Verification = self.setting(&VERIFICATION)?;
+        let verification: Verification = self.setting(&state::VERIFICATION)?;
         let intact =
             |shard: &ShardId| earlier.get(shard).filter(|backup| !verification.affects(backup)).cloned();
         let request = |node| {
@@ -240,8 +238,10 @@ impl Archiver {
         }
         let recorded = self.core.read_controller(state::progress)?.last_complete.map(|point| point.number);
         let last_complete = previous.map_or(recorded, |point| point.last_complete);
+        // The other shards can have entries of the node's level before the controller is migrated.
+        let level = self.core.read_controller(|controller| controller.level().max(FeatureLevel::OLDEST))?;
         Ok(Point {
-            level: self.core.read_controller(flotilla_machine::controller::Controller::level)?,
+            level,
             number,
             time,
             topics: cut.topics,

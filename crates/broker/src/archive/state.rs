@@ -1,14 +1,15 @@
 //! The archive's state in the controller's settings, which every node can read.
 
+use super::Archiver;
+use super::damage::Verification;
 use super::piece::PackId;
 use super::point::PointSummary;
 use super::setting::{self, Setting};
-use super::{Archiver, findings, identity, restore, retention};
 use crate::core::control::Error;
 use flotilla_machine::controller::{Controller, TOPIC_RESTORE_PREFIX};
 use flotilla_types::{ClusterId, Term, TimestampMs, TopicId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The prefix of all these settings.
@@ -22,6 +23,19 @@ pub(super) const ORIGIN: Setting<Option<ClusterId>> = Setting::new("archive.orig
 /// The clusters from which this one has taken over, oldest first.
 pub(super) const PREDECESSORS: Setting<Vec<Predecessor>> = Setting::new("archive.predecessors");
 const PREDECESSORS_MAX: usize = 8;
+/// The ids of the last points that the controller's leaders have tried to write.
+pub(super) const ANNOUNCED: Setting<Vec<u64>> = Setting::new("archive.announced");
+pub(super) const VERIFICATION: Setting<Verification> = Setting::new("archive.verification");
+/// The retention at the last sweep, in milliseconds.
+pub(super) const RETENTION: Setting<u64> = Setting::new("archive.retention_ms");
+/// The numbers of the points that are kept until an operator releases them.
+pub(super) const HELD: Setting<BTreeSet<u64>> = Setting::new("archive.held");
+/// The topics that were finished with too few replicas, and the most that fit in the setting.
+pub(super) const SHORT_TOPICS: Setting<ShortTopics> = Setting::new("archive.short_topics");
+const SHORT_TOPICS_MAX: usize = 3000;
+
+/// The replication factor that each topic has reached, and the one that it had before its restore.
+pub(super) type ShortTopics = BTreeMap<u64, (u32, u32)>;
 
 /// A cluster that a failover or a forced resumption has replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,6 +143,10 @@ pub(crate) fn progress(controller: &Controller) -> Progress {
     PROGRESS.get_or_default(controller)
 }
 
+pub(super) fn verification(controller: &Controller) -> Verification {
+    VERIFICATION.get_or_default(controller)
+}
+
 pub(crate) fn predecessors(controller: &Controller) -> Vec<Predecessor> {
     PREDECESSORS.get_or_default(controller)
 }
@@ -161,17 +179,31 @@ pub(crate) fn restored_factors(controller: &Controller) -> BTreeMap<TopicId, u32
     factors
 }
 
+pub(super) fn short_topics(controller: &Controller) -> ShortTopics {
+    still_short(controller, SHORT_TOPICS.get_or_default(controller))
+}
+
+/// Drops the topics that were deleted, have their factor, or whose factor an operator has lowered.
+pub(super) fn still_short(controller: &Controller, topics: ShortTopics) -> ShortTopics {
+    let short = topics.into_iter().filter_map(|(id, (reached, wanted))| {
+        let (_, topic) = controller.topic_by_id(TopicId(id))?;
+        let current = topic.partitions.iter().map(|placed| placed.replicas.len() as u32).min()?;
+        (reached..wanted).contains(&current).then_some((id, (current, wanted)))
+    });
+    short.take(SHORT_TOPICS_MAX).collect()
+}
+
 /// Fails if a setting cannot be parsed. Nothing may then be uploaded or deleted, because it would count as absent.
 pub(super) fn check(controller: &Controller) -> Result<(), Error> {
     PROGRESS.get(controller)?;
     CLUSTER_RESTORE.get(controller)?;
     ORIGIN.get(controller)?;
     PREDECESSORS.get(controller)?;
-    identity::ANNOUNCED.get(controller)?;
-    findings::VERIFICATION.get(controller)?;
-    retention::RETENTION.get(controller)?;
-    retention::HELD.get(controller)?;
-    restore::finish::SHORT_TOPICS.get(controller)?;
+    ANNOUNCED.get(controller)?;
+    VERIFICATION.get(controller)?;
+    RETENTION.get(controller)?;
+    HELD.get(controller)?;
+    SHORT_TOPICS.get(controller)?;
     let mut topics = controller.settings().iter().filter(|(name, _)| name.starts_with(TOPIC_RESTORE_PREFIX));
     topics.try_for_each(|(name, text)| setting::parse::<TopicRestore>(name, text).map(drop))
 }

@@ -1,8 +1,6 @@
 //! Reports the archive's state and its restore points.
 
-use super::findings::Verification;
 use super::point::{self, Point};
-use super::restore::finish::short_topics;
 use super::tiering::has_local_retention;
 use super::{Archiver, Error, PointSummary, retention, state};
 use crate::core::control::reports::{GetReport, NodeReport};
@@ -87,7 +85,7 @@ pub(crate) fn problems(
     with_partial: bool,
 ) -> Vec<String> {
     let (url, progress, verification) =
-        (state::url(controller), state::progress(controller), Verification::of(controller));
+        (state::url(controller), state::progress(controller), state::verification(controller));
     let url = url.as_deref().or_else(|| reports.values().find_map(|report| report.archive_url.as_deref()));
     if reports.values().all(|report| report.archive_url.is_none()) {
         let url = url.unwrap_or("its former value");
@@ -142,7 +140,7 @@ pub(crate) fn warnings(
             flotilla_types::format::rfc3339(last)
         )
     }));
-    // Nodes of release 0.2.0 report none.
+    // A node without an archive reports none.
     let is_known = reports.values().all(|report| report.archive_retention_ms.is_some());
     for (node, report) in reports.iter().filter(|_| is_known) {
         if let Some(own) =
@@ -169,7 +167,7 @@ pub(crate) fn warnings(
     warnings.extend(name_topics(routes, has_copies).map(|topics| {
         format!("{topics} may have earlier dead letters of an excluded topic; set --archive false, or trim them and remove their label")
     }));
-    let short = short_topics(controller);
+    let short = state::short_topics(controller);
     warnings.extend(name_topics(routes, |topic| short.contains_key(&topic.id.get())).map(|topics| {
         format!("the replication factor of {topics} is lower than before the restore; it rises when nodes are added")
     }));
@@ -253,7 +251,7 @@ impl Archiver {
                 last_complete: progress.last_complete,
                 problems: problems(controller, &routes, &reports, true),
                 restores: restores(controller, &routes),
-                last_verified: Verification::of(controller).last,
+                last_verified: state::verification(controller).last,
                 held_points: retention::held_points(controller).into_iter().collect(),
                 warnings: warnings(controller, &routes, &reports),
                 failed_rounds: progress.failed_rounds,
@@ -261,9 +259,6 @@ impl Archiver {
             }
         })?;
         status.problems.extend(missing.keys().map(|node| format!("node {node} did not respond")));
-        if is_enabled && let Err(failure) = core.require_level(flotilla_types::FeatureLevel::V0_2) {
-            status.problems.push(format!("the archive waits for the upgrade: {}", failure.message));
-        }
         Ok(status)
     }
 
@@ -317,7 +312,7 @@ impl Archiver {
             if core.objects.is_some() {
                 self.reader.evict_idle_remote(CACHE_IDLE);
                 let progress = core.read_controller(state::progress).unwrap_or_default();
-                let verification = core.read_controller(Verification::of).unwrap_or_default();
+                let verification = core.read_controller(state::verification).unwrap_or_default();
                 let age = |point: &Option<PointSummary>| {
                     progress.age(point.as_ref(), core.clock.wall()).as_secs() as i64
                 };

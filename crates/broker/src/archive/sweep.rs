@@ -5,7 +5,8 @@
 //!
 //! Expired points are deleted first, and then the packs that are older than every chain of the oldest remaining point.
 
-use super::findings::{Damaged, Finding, RecordFindings, Verification};
+use super::damage::{Damaged, Finding};
+use super::findings::RecordFindings;
 use super::identity::CONFLICT;
 use super::point::{self, Point, number_in};
 use super::{Archiver, Error, piece, retention, state};
@@ -170,7 +171,7 @@ impl Archiver {
         let Some(last_complete) = last_complete else { return Ok(None) };
         let mut numbers = point::numbers(objects, None).await?;
         if !numbers.contains(&last_complete)
-            || self.core.read_controller(Verification::of)?.findings.iter().any(Finding::is_log)
+            || self.core.read_controller(state::verification)?.findings.iter().any(Finding::is_log)
         {
             return Ok(None);
         }

@@ -6,11 +6,13 @@
 //! again. Retention never searches in a remote chunk, and expires it as a whole. A slow partition is still sealed every hour,
 //! because that bounds its chain and applies its local retention.
 
-use super::findings::{Damaged, Finding, RecordFindings, VERIFICATION};
+use super::damage::{Damaged, Finding};
+use super::findings::RecordFindings;
 use super::identity::Witness;
 use super::merging::Limits;
 use super::replay::chunk_error;
 use super::sealing::{Sealer, bytes_between};
+use super::state::VERIFICATION;
 use super::{Archiver, Error};
 use crate::routes::TopicRoute;
 use flotilla_machine::partitions::Partition;

@@ -3,10 +3,10 @@
 //! One object per partition and point would cost a request for each partition, and reach the limit of 32,768 chunks in 23
 //! days. The cost of packs is that a record is uploaded up to twice: in a pack, and later in a chunk.
 
-use super::findings::VERIFICATION;
 use super::identity::exist;
 use super::piece::{Location, PackId, Piece, Start};
 use super::point::{ShardBackup, Tail};
+use super::state::VERIFICATION;
 use super::{Archiver, Error};
 use crate::core::objects::Objects;
 use crate::core::pool::WhenFull;

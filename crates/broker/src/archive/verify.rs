@@ -1,6 +1,7 @@
 //! The verifier: replays a restore point and reads its chunks. Operators, the regular verification, tiering and restores use it.
 
-use super::findings::{Damaged, Finding, RecordFindings};
+use super::damage::{Damaged, Finding};
+use super::findings::RecordFindings;
 use super::point::Point;
 use super::replay::{Archive, Source, chunk_error};
 use super::{Archiver, Error, PointSummary};

@@ -1,8 +1,8 @@
 //! Restores the replication factors of restored topics, and makes them writable when an operator finishes the restore.
 //! A failover finishes itself.
 
-use crate::archive::setting::{self, Setting};
-use crate::archive::state::Failover;
+use crate::archive::setting;
+use crate::archive::state::{Failover, SHORT_TOPICS, ShortTopics, short_topics, still_short};
 use crate::archive::status::{RestoreStatus, restores};
 use crate::archive::{Archiver, Error, state};
 use crate::core::control::{self, ControllerLeader, ShardLeader};
@@ -10,7 +10,7 @@ use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::placement;
 use crate::routes::RESTORED_BELOW;
 use flotilla_machine::controller::{Controller, Topic, topic_restore_setting};
-use flotilla_types::{FeatureLevel, LogIndex, ShardId, TimestampMs, TopicId, TopicName};
+use flotilla_types::{LogIndex, ShardId, TimestampMs, TopicId, TopicName};
 use futures::future::try_join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,12 +21,6 @@ const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const PARTITIONS_AT_ONCE: usize = 256;
 /// The most topics that a report names.
 const EXPIRING_MAX: usize = 100;
-/// The setting with the topics that were finished with too few replicas, and the most that fit in it.
-pub(in crate::archive) const SHORT_TOPICS: Setting<ShortTopics> = Setting::new("archive.short_topics");
-const SHORT_TOPICS_MAX: usize = 3000;
-
-/// The replication factor that each topic has reached, and the one that it had before its restore.
-type ShortTopics = BTreeMap<u64, (u32, u32)>;
 
 /// A restored topic with records that retention deletes once the restore is finished.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,20 +78,6 @@ declare_request! {
         }
         Ok(core.version())
     }
-}
-
-pub(in crate::archive) fn short_topics(controller: &Controller) -> ShortTopics {
-    still_short(controller, SHORT_TOPICS.get_or_default(controller))
-}
-
-/// Drops the topics that were deleted, have their factor, or whose factor an operator has lowered.
-fn still_short(controller: &Controller, topics: ShortTopics) -> ShortTopics {
-    let short = topics.into_iter().filter_map(|(id, (reached, wanted))| {
-        let (_, topic) = controller.topic_by_id(TopicId(id))?;
-        let current = topic.partitions.iter().map(|placed| placed.replicas.len() as u32).min()?;
-        (reached..wanted).contains(&current).then_some((id, (current, wanted)))
-    });
-    short.take(SHORT_TOPICS_MAX).collect()
 }
 
 /// The replication factors to which restored topics are raised, also after a forced finish.
@@ -165,7 +145,7 @@ impl Archiver {
             self.core.read_controller(|of| (state::cluster_restore(of), state::topic_restores(of)))?;
         let is_whole =
             restore.topic.is_none() && cluster.is_some_and(|of| of.failover == Some(Failover::Planned));
-        for topic in routes.topics.values().filter(|_| routes.level >= FeatureLevel::V0_4) {
+        for topic in routes.topics.values() {
             let is_included = match &restore.topic {
                 Some(name) => *name == topic.name,
                 None => topic.is_restoring && !by_topic.contains_key(&topic.id),

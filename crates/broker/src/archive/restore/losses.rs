@@ -2,7 +2,7 @@
 
 use super::SHARDS_AT_ONCE;
 use crate::archive::Error;
-use crate::archive::findings::{Damaged, Finding};
+use crate::archive::damage::{Damaged, Finding};
 use crate::archive::point::{self, Point};
 use crate::archive::replay::Archive;
 use crate::archive::verify::Depth;

@@ -234,10 +234,6 @@ async fn unreadable_state_stops_the_archive_and_is_not_replaced() {
     sleep(60 * SECOND).await;
     assert_eq!(points(), before);
     assert!(
-        site.broker()
-            .archiver
-            .update(&crate::archive::retention::HELD, |held| held.extend([1]))
-            .await
-            .is_err()
+        site.broker().archiver.update(&crate::archive::state::HELD, |held| held.extend([1])).await.is_err()
     );
 }

@@ -4,8 +4,8 @@ use super::site::{SECOND, Site, compacted, orders, tiered};
 use crate::Broker;
 use crate::fetch::{FetchedPartition, Request};
 use crate::testing::{context, fetch_request};
-use flotilla_testkit::{eventually, until};
-use flotilla_types::{FeatureLevel, NodeId, Term};
+use flotilla_testkit::until;
+use flotilla_types::{NodeId, Term};
 
 async fn fetch(broker: &Broker, local: NodeId, offset: u64, epoch: Option<Term>) -> FetchedPartition {
     let mut request = Request { local_nodes: vec![local], ..fetch_request(&[(&orders(), 0, offset)]) };
@@ -15,7 +15,6 @@ async fn fetch(broker: &Broker, local: NodeId, offset: u64, epoch: Option<Term>)
 
 async fn find_follower(site: &Site) -> NodeId {
     let (leader, _) = site.leader().await;
-    eventually("the level", || leader.has_level(FeatureLevel::V0_3)).await;
     site.cluster.ids().into_iter().find(|node| *node != leader.node()).unwrap()
 }
 

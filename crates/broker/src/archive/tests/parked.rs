@@ -59,10 +59,11 @@ async fn damage_and_scrub(site: &Site, offset: Offset) {
     let (leader, shard) = site.leader().await;
     let node = site.cluster.ids().into_iter().find(|node| *node != leader.core.info.id).unwrap();
     let id = site.state().await.queues().iter().map(|(_, queue)| queue.parking().id()).next().unwrap();
-    let replica = site.cluster.broker(node).core.shard(shard.id()).unwrap();
     let deletion = JobWrite::Delete(Key::new(Index::Jobs, 0, offset).encode(id));
-    replica.write_local_jobs(vec![deletion]).await.unwrap();
-    drop(replica);
+    let (done, written) = tokio::sync::oneshot::channel();
+    let write = flotilla_store::Write::LocalJobs { shard: shard.id(), writes: vec![deletion] };
+    site.cluster.store(node).submit(write, Box::new(move |result| _ = done.send(result.map(drop))));
+    written.await.unwrap().unwrap();
     let (mut damaged, mut token) = (Vec::new(), String::new());
     loop {
         let page = site.broker().scrub(&context(), Some(&orders()), &token).await.unwrap();

@@ -22,8 +22,7 @@ use flotilla_types::bytesize::ByteSize;
 use flotilla_types::error::Describe;
 use flotilla_types::topic::{Cleanup, TopicSettings};
 use flotilla_types::{
-    Chunk, Compression, Failure, FeatureLevel, GroupId, ProducerStamp, Sequence, ShardId, TopicName,
-    TransactionalId,
+    Chunk, Compression, Failure, GroupId, ProducerStamp, Sequence, ShardId, TopicName, TransactionalId,
 };
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -160,8 +159,6 @@ impl Site {
         };
         config.groups.coordinators = coordinators;
         let cluster = Cluster::start_archiving(config, stores, Arc::new(bucket.clone())).await;
-        let has_level = |broker: &Arc<Broker>| broker.has_level(FeatureLevel::V0_2);
-        cluster.until("the feature level", |cluster| cluster.brokers().all(has_level)).await;
         Self { cluster, bucket }
     }
 
