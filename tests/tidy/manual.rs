@@ -15,7 +15,6 @@ pub fn check(repository: &Repository) -> Vec<String> {
         .filter(|page| !readme.contains(&format!("]({})", &page["docs/".len()..])))
         // The CLI's overview is generated together with these pages, and lists them.
         .filter(|page| !page.starts_with("docs/reference/cli/"))
-        .filter(|page| !repository.text(page).is_some_and(is_redirect))
         .map(|page| format!("{README} does not link to {page}"))
         .collect();
     let Some(version) = version(repository) else {
@@ -28,11 +27,6 @@ pub fn check(repository: &Repository) -> Vec<String> {
         found.push(format!("{CHANGELOG} has no section for {version}"));
     }
     found
-}
-
-/// Whether a page only keeps the path that a release links to.
-fn is_redirect(text: &str) -> bool {
-    text.lines().count() == 3 && text.contains("\n\nThis page has moved to [")
 }
 
 /// The version that all crates share.
@@ -68,11 +62,9 @@ mod tests {
     #[test]
     fn a_whole_manual_passes() {
         let readme = (README, "[Changelog](changelog.md)");
-        let moved =
-            ("docs/operating/logs.md", "# Logs\n\nThis page has moved to [Changelog](../changelog.md).\n");
         accepted(
             check,
-            &[MANIFEST, readme, moved, (CHANGELOG, "## 0.2.0 (unreleased)\n"), ("docs/picture.svg", "")],
+            &[MANIFEST, readme, (CHANGELOG, "## 0.2.0 (unreleased)\n"), ("docs/picture.svg", "")],
         );
     }
 }
