@@ -335,7 +335,7 @@ export interface ListJobsOptions extends SelectJobsOptions {
 export interface CancelOptions extends SelectJobsOptions, Pick<PurgeOptions, "dryRun"> {
   /**
    * Whether to end the leases of running jobs, so that the change applies to them at once. Their handlers may still be
-   * running when the next job of a key starts. Requires feature level 17. Default false.
+   * running when the next job of a key starts. Default false.
    */
   revokeLeases?: boolean | undefined;
 }
@@ -359,11 +359,11 @@ export interface ScheduleOptions extends CallOptions, Pick<RecordOptions, "key" 
   value?: (Data | null) | undefined;
   /** Default: the partition of the key, or else of the name. */
   partition?: number | undefined;
-  /** Each record expires this long after it was produced, from 1 s to 366 days. Requires feature level 16. */
+  /** Each record expires this long after it was produced, from 1 s to 366 days. */
   expireAfterMs?: number | undefined;
   /**
    * Whether to update an existing schedule instead of rejecting with `AlreadyExistsError`. It keeps its pause, and its
-   * next time unless the rule changes. Requires feature level 16.
+   * next time unless the rule changes.
    */
   replace?: boolean | undefined;
   /** Only validates the schedule, and returns it with its next times. */

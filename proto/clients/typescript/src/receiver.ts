@@ -15,7 +15,7 @@ const RECEIVE_MIN_MS = 50;
 
 /**
  * A job from `Receiver.receive`. Its methods resolve when the cluster has accepted the outcome, and reject with
- * `FencedError` if the lease was lost. From feature level 17, `ack` still succeeds until the job is delivered again or
+ * `FencedError` if the lease was lost. `ack` still succeeds until the job is delivered again or
  * dead-lettered. Concurrent calls share requests.
  */
 export class ReceivedJob extends Job {

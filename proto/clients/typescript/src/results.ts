@@ -184,11 +184,11 @@ export interface Cancellation {
   leased: number;
   /** Like `leased`, but an open transaction settles them. */
   pendingCommit: number;
-  /** Replayed dead letters, which cannot be cancelled below feature level 16. */
+  /** Always 0, because replayed dead letters count like other jobs. */
   replayed: number;
   /** Not cancelled, because they are becoming dead letters. */
   archiving: number;
-  /** Whether the jobs in `leased` and `pendingCommit` are not delivered again, as from feature level 16. */
+  /** Whether the jobs in `leased` and `pendingCommit` are not delivered again. */
   coversLeased: boolean;
 }
 

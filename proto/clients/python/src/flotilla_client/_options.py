@@ -244,7 +244,7 @@ class ScheduleOptions(TypedDict, total=False):
         partition: Default: the partition of the key, or else of the name.
         expire_after: Each record expires this long after it was produced, from 1 s to 366 days. Default: never.
         replace: Whether to update an existing schedule instead of raising `AlreadyExistsError`. It keeps its pause, and its
-            next time unless the rule changes. This option and `expire_after` require feature level 16.
+            next time unless the rule changes.
         dry_run: Only validates the schedule, and returns it with its next times.
     """
 

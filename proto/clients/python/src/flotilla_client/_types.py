@@ -312,9 +312,9 @@ class Cancellation:
         cancelled: These jobs are not delivered afterwards, unless a seek reopens them.
         leased: A worker holds them, and may still acknowledge them.
         pending_commit: Like `leased`, but an open transaction settles them.
-        replayed: Replayed dead letters, which cannot be cancelled below feature level 16.
+        replayed: Always 0, because replayed dead letters count like other jobs.
         archiving: Not cancelled, because they are becoming dead letters.
-        covers_leased: Whether the jobs in `leased` and `pending_commit` are not delivered again, as from feature level 16.
+        covers_leased: Whether the jobs in `leased` and `pending_commit` are not delivered again.
     """
 
     cancelled: int
