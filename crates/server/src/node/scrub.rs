@@ -25,7 +25,10 @@ pub(super) async fn run(data_dir: PathBuf, broker: Arc<Broker>, phases: Phases) 
     let mut is_last = false;
     while !is_last {
         is_last = tokio::time::timeout(SAVE_INTERVAL, phases.reached(Phase::Closing)).await.is_ok();
-        let Some(progress) = broker.scrub_progress().filter(|progress| *progress != saved) else { continue };
+        let progress = broker.scrub_progress();
+        if progress == saved {
+            continue;
+        }
         let file = path.clone();
         match blocking(move || files::write_checked(&file, &progress)).await {
             Ok(()) => saved = progress,
