@@ -5,7 +5,7 @@ use super::{Admin, Change, Error, ListAccess};
 use crate::access::{allowed_by, denied_by};
 use crate::context::Context;
 use crate::core::AccessPage;
-use crate::forward::{Component, RequestError};
+use crate::forward::Component;
 use crate::schemas::Readers;
 use flotilla_machine::controller::{EVERYBODY, RULES_MAX};
 use flotilla_types::access::{Acl, AclChanges, Effect, Verdict};
