@@ -14,8 +14,8 @@ use crate::testing::{Cluster, Node, config, context, create, create_on};
 use bytes::Bytes;
 use flotilla_machine::partitions::Marker;
 use flotilla_machine::queue::{
-    Cause, Command, Definition, End, Lease, Outcome, Policy, Queue, Refusal, Setting, Settings, Settlement,
-    Stage, Staged,
+    Cause, Command, Definition, End, Lease, OldCommand, Outcome, Policy, Queue, Refusal, Setting, Settings,
+    Settlement, Stage, Staged,
 };
 use flotilla_machine::{Command as Entry, Outcome as Applied, controller};
 use flotilla_raft::Shard;
@@ -76,7 +76,7 @@ async fn store(shard: &Shard, commands: Vec<Command>) -> Vec<Outcome> {
 }
 
 fn configure(group: GroupId) -> Command {
-    Command::Configure { group, policy: Some(policy()), now: 0 }
+    Command::Old(OldCommand::Configure { group, policy: Some(policy()), now: 0 })
 }
 
 fn settle(reach: usize, settlements: Vec<Settlement>) -> Command {
@@ -136,14 +136,14 @@ async fn a_group_keeps_its_definition_its_pause_and_the_state_of_each_job() {
     let broker = &node.broker;
     let settings = Settings::default().with(&[Setting::FairBy(Some(Selector::Key))]);
     let paused_until = Some(broker.core.clock.wall() + HOUR_MS as i64);
-    let create = Command::Create {
+    let create = OldCommand::Create {
         group: group(),
         settings: settings.clone(),
         policy: policy(),
         paused_until,
         now: 0,
     };
-    store(&shard, vec![create, old_results()]).await;
+    store(&shard, vec![Command::Old(create), old_results()]).await;
     start_migration(broker).await;
     let is_complete = async || {
         let found = broker.get_queue_group(&context(), &group()).await.unwrap().unwrap();

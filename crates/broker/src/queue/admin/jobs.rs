@@ -16,6 +16,7 @@ pub use selection::JobSelector;
 pub use state::{Job, JobState};
 
 use crate::context::Context;
+use crate::forward::RequestError;
 use crate::queue::types::run::Run;
 use crate::queue::{Error, QueueManager};
 use flotilla_types::error::Describe;

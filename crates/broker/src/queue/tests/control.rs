@@ -1,9 +1,7 @@
 //! An operator pauses, moves and explains a queue group with the requests of consumer groups.
 
 use super::backlogs::Step::{self, Delayed, Expiring, FillDisk, Keyed, Lease, Pause, Plain};
-use super::backlogs::{
-    HOUR_MS, add_partition_with, apply, by_key, first_shard, node_after, pause, pause_request, summary,
-};
+use super::backlogs::{HOUR_MS, add_partition_with, apply, by_key, first_shard, node_after, pause, summary};
 use super::leaders::{leader_and_others, start};
 use super::*;
 use crate::core::ForcedTrim;
