@@ -8,7 +8,7 @@ use crate::encoding::{
 };
 use crate::transport::{Frame, Lane};
 use crate::types::{Data, Entry, LogId, Types, Vote};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use flotilla_machine::Command;
 use flotilla_types::{FeatureLevel, Generation, ShardId};
 use openraft::EntryPayload;

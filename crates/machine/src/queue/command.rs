@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 /// A command for a queue group.
 #[derive(Clone, Debug, PartialEq, Variants)]
+#[expect(clippy::large_enum_variant, reason = "a command exists only while it is encoded or applied")]
 pub enum Command {
     /// Settlements of many workers, and what the leader decided in their place.
     #[kind(147, OLDEST, if needs_level_17)]

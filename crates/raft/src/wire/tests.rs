@@ -6,6 +6,7 @@ use super::liveness::{
 };
 use super::*;
 use crate::status::Fault;
+use bytes::BytesMut;
 use flotilla_machine::Append;
 use flotilla_types::random::Seeded;
 use flotilla_types::{BatchHeader, LogId as Id, LogIndex, Random, Term};
