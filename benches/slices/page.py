@@ -82,7 +82,6 @@ def page(results: Results, chart: str) -> str:
             f"{_conditions(results)} The figures compare servers under equal conditions, and do not predict the performance of "
             "dedicated machines. [`flotilla bench`](../operating/observing.md#load-testing) measures your own cluster."
         ),
-        '<a id="small-records"></a><a id="leader-failure-and-idle-usage"></a><a id="resource-usage"></a>',
         "## Comparison with other servers",
         f"![Flotilla's advantage over each server; the tables have the same figures]({chart})",
         _wrap(READING.format(interval=" and its 95 % confidence interval")),
