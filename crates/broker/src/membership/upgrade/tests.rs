@@ -3,7 +3,7 @@
 use super::*;
 use crate::health::Status;
 use crate::testing::{Cluster, context};
-use flotilla_types::{LevelRange, NodeSupport, Reason};
+use flotilla_types::{LevelRange, NodeId, NodeSupport, Reason};
 use tokio::time::sleep;
 
 const OLD: LevelRange = LevelRange::up_to(OLDEST);
