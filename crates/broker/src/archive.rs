@@ -59,7 +59,7 @@ pub use status::{ArchiveStatus, PointPage, RestoreStatus};
 pub use verify::VerifyPage;
 
 use crate::core::Core;
-use crate::core::control::{self, ControlComponent};
+use crate::core::control::ControlComponent;
 use crate::core::objects::{Budget, Objects};
 use crate::fetch::Reader;
 use crate::forward::Handler;

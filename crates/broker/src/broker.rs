@@ -97,7 +97,7 @@ pub struct Broker {
     pub(crate) admin: Arc<Admin>,
     pub(crate) membership: Arc<MembershipManager>,
     schemas: Arc<SchemaRegistry>,
-    recovery: Arc<RecoveryManager>,
+    pub(crate) recovery: Arc<RecoveryManager>,
     pub(crate) reader: Arc<Reader>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,

@@ -1,7 +1,7 @@
 //! Requests a restore point now: for an operator, or before data is destroyed on purpose.
 
 use super::{Archiver, Error, state};
-use crate::core::control::{self, ControllerLeader};
+use crate::core::control::ControllerLeader;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;

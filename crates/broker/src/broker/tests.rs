@@ -7,7 +7,7 @@ mod retry;
 mod visibility;
 mod wire;
 
-use super::{events, relay};
+use super::events;
 use crate::compaction::{self, chunks};
 use crate::core::control;
 use crate::forward::Wire;
@@ -38,7 +38,6 @@ fn assert_covers_all_requests(covered: &[Wire]) {
     registered.extend(browse::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(gateway::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(events::HANDLERS.iter().map(|handler| handler.wire));
-    registered.extend(relay::HANDLERS.iter().map(|handler| handler.wire));
     for wire in &registered {
         assert!(covered.contains(wire), "{} is missing from this test", wire.name);
     }

@@ -62,7 +62,8 @@ impl Agenda {
         // Otherwise, the first ones could fail forever while the last ones wait.
         if self.overdue.is_empty() {
             let late = state.schedule_times().iter().take_while(|(at, _)| *at <= now).map(|(_, name)| name);
-            let moved = state.schedules().iter().filter(|(name, of)| must_move(state, name, of, now));
+            let moved =
+                state.schedules().iter().filter(|(name, of)| follow_key(state, name, of, now).is_some());
             self.overdue.extend(late.chain(moved.map(|(name, _)| name)).cloned());
         }
     }

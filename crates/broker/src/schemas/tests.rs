@@ -8,7 +8,7 @@ mod records;
 use super::*;
 use crate::Broker;
 use crate::admin::{CreateTopic, Rule, UpdateTopic};
-use crate::testing::{Cluster, Node, administrator, config, context};
+use crate::testing::{Cluster, Node, administrator, config, context, create};
 use flotilla_types::error::Describe;
 use flotilla_types::schema::{SchemaReference, SubjectSetting};
 use flotilla_types::topic::TopicSettings;
