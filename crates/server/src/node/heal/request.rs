@@ -90,9 +90,7 @@ pub(super) async fn register(transport: &PeerTransport, store: StoreId, last_bat
                     return Response::Registered(accept(&response, store, &own));
                 }
                 wire::RegisterOutcome::Outdated if last_batch > 0 => return Response::Outdated,
-                wire::RegisterOutcome::Outdated | wire::RegisterOutcome::Unspecified => {
-                    Blocker::Refused(format!("node {peer} returned an unexpected response"))
-                }
+                _ => Blocker::Refused(format!("node {peer} returned an unexpected response")),
             },
             Err(status) => Blocker::of(&status),
         };

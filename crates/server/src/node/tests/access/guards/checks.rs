@@ -7,7 +7,6 @@ use flotilla_broker::Broker;
 use flotilla_broker::testing::{
     Cluster, Declaration, Used, administrator, charge, exhaust_read_memory, take_entered,
 };
-use flotilla_testkit::until;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Compression, NodeId, Quota};
 use futures::FutureExt;
