@@ -8,7 +8,8 @@ use flotilla_broker::membership::{
     BalancerStatus, ControllerRole, MoveCause, MoveDescription, MoveList, NodeDescription, NodeStatus,
 };
 use flotilla_broker::monitor::{
-    ClusterStatus, GroupLag, GroupLags, MissingNodes, NodeFailure, Throughput, Traffic, TrafficPoint,
+    ClusterStatus, GroupLag, GroupLags, GroupStatus, MissingNodes, NodeFailure, Throughput, Traffic,
+    TrafficPoint,
 };
 use flotilla_types::{GroupId, NodeId, PartitionId, ShardId, TopicName};
 use maud::Markup;
@@ -34,7 +35,7 @@ fn the_top_groups_are_chosen_from_all_groups_in_either_order() {
     let group = |number: u64| GroupLag {
         group: GroupId::new(&format!("g{number:03}")).unwrap(),
         is_queue: false,
-        status: None,
+        status: GroupStatus::default(),
         topics: BTreeSet::new(),
         records: number * 10,
         age: Some(Duration::from_secs(600 - number)),
