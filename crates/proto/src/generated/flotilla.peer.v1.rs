@@ -122,6 +122,9 @@ pub struct ProbeResponse {
     pub store_epoch: u64,
     #[prost(message, optional, tag = "8")]
     pub membership: ::core::option::Option<Membership>,
+    /// The lowest feature level at which the node's build serves. Releases before 0.5.0 do not set it.
+    #[prost(uint32, tag = "9")]
+    pub min_level: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterRequest {
@@ -318,8 +321,6 @@ pub enum JoinOutcome {
     Registered = 1,
     /// The caller is a member with another store, and must heal. Nothing was changed.
     Member = 2,
-    /// The cluster's feature level does not support adding nodes.
-    LevelTooLow = 3,
 }
 impl JoinOutcome {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -331,7 +332,6 @@ impl JoinOutcome {
             Self::Unspecified => "JOIN_OUTCOME_UNSPECIFIED",
             Self::Registered => "JOIN_OUTCOME_REGISTERED",
             Self::Member => "JOIN_OUTCOME_MEMBER",
-            Self::LevelTooLow => "JOIN_OUTCOME_LEVEL_TOO_LOW",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -340,7 +340,6 @@ impl JoinOutcome {
             "JOIN_OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
             "JOIN_OUTCOME_REGISTERED" => Some(Self::Registered),
             "JOIN_OUTCOME_MEMBER" => Some(Self::Member),
-            "JOIN_OUTCOME_LEVEL_TOO_LOW" => Some(Self::LevelTooLow),
             _ => None,
         }
     }
@@ -352,8 +351,6 @@ pub enum RegisterOutcome {
     Registered = 1,
     /// The store is not empty and cannot return: its replicas were rebuilt, or it is an old copy.
     Outdated = 2,
-    /// The cluster's feature level does not support replacing a store.
-    LevelTooLow = 3,
 }
 impl RegisterOutcome {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -365,7 +362,6 @@ impl RegisterOutcome {
             Self::Unspecified => "REGISTER_OUTCOME_UNSPECIFIED",
             Self::Registered => "REGISTER_OUTCOME_REGISTERED",
             Self::Outdated => "REGISTER_OUTCOME_OUTDATED",
-            Self::LevelTooLow => "REGISTER_OUTCOME_LEVEL_TOO_LOW",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -374,7 +370,6 @@ impl RegisterOutcome {
             "REGISTER_OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
             "REGISTER_OUTCOME_REGISTERED" => Some(Self::Registered),
             "REGISTER_OUTCOME_OUTDATED" => Some(Self::Outdated),
-            "REGISTER_OUTCOME_LEVEL_TOO_LOW" => Some(Self::LevelTooLow),
             _ => None,
         }
     }

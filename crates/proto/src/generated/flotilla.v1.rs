@@ -521,11 +521,10 @@ pub struct Topic {
     #[prost(message, repeated, tag = "8")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionState>,
     /// Set by CreateTopic and UpdateTopic, also with validate_only, and by GetTopic if the caller may
-    /// not see the settings. Older nodes do not set it.
+    /// not see the settings.
     #[prost(message, optional, tag = "9")]
     pub warnings: ::core::option::Option<Warnings>,
-    /// Like `config`, but with the default of each setting that is not set. Requests ignore it, and
-    /// older nodes do not set it.
+    /// Like `config`, but with the default of each setting that is not set. Requests ignore it.
     #[prost(message, optional, tag = "10")]
     pub effective_config: ::core::option::Option<TopicConfig>,
     /// Whether the topic has fewer replicas than the default only because the cluster has too few
@@ -563,7 +562,7 @@ pub struct TopicConfig {
     /// The maximum retained size of each partition. 0 and -1 mean unlimited.
     #[prost(int64, tag = "2")]
     pub retention_bytes: i64,
-    /// Compaction requires feature level 14. To disable it, the update mask must list `config.cleanup`.
+    /// To disable it, the update mask must list `config.cleanup`.
     #[prost(enumeration = "topic_config::Cleanup", tag = "3")]
     pub cleanup: i32,
     #[prost(enumeration = "topic_config::Flush", tag = "4")]
@@ -574,7 +573,7 @@ pub struct TopicConfig {
     /// minutes. An explicit 0 disables deduplication.
     #[prost(message, optional, tag = "6")]
     pub dedup_window: ::core::option::Option<::prost_types::Duration>,
-    /// If set, record values must use a schema of this subject. Requires feature level 8.
+    /// If set, record values must use a schema of this subject.
     #[prost(string, tag = "7")]
     pub schema_subject: ::prost::alloc::string::String,
     #[prost(enumeration = "topic_config::SchemaCheck", tag = "8")]
@@ -583,41 +582,39 @@ pub struct TopicConfig {
     #[prost(double, tag = "9")]
     pub trace_sample_ratio: f64,
     /// Produce requests for a partition fail with OVERLOADED while a group has at least this many
-    /// unconsumed records in it. 0 and -1 mean unlimited. Requires feature level 7. Older nodes ignore
-    /// this field, so verify that a response with validate_only contains it.
+    /// unconsumed records in it. 0 and -1 mean unlimited.
     #[prost(int64, tag = "10")]
     pub max_backlog: i64,
     /// How long a tombstone is retained after it was first compacted. 0 selects the default, 24 hours.
-    /// Requires feature level 14.
     #[prost(message, optional, tag = "11")]
     pub tombstone_retention: ::core::option::Option<::prost_types::Duration>,
-    /// The minimum age of a record before it is compacted. Requires feature level 14.
+    /// The minimum age of a record before it is compacted.
     #[prost(message, optional, tag = "12")]
     pub min_compaction_lag: ::core::option::Option<::prost_types::Duration>,
     /// Records are deleted this long after their retention time, even if a queue group has not settled
-    /// them. 0 means no limit. Requires feature level 15.
+    /// them. 0 means no limit.
     #[prost(message, optional, tag = "13")]
     pub max_retention_delay: ::core::option::Option<::prost_types::Duration>,
-    /// Where records must have their schema ID. Requires schema_subject and feature level 15.
+    /// Where records must have their schema ID. Requires schema_subject.
     #[prost(enumeration = "topic_config::SchemaFraming", tag = "14")]
     pub schema_framing: i32,
     /// If set, record values must use this Protobuf message. The name may omit the package. Requires
-    /// schema_subject and feature level 15.
+    /// schema_subject.
     #[prost(string, tag = "15")]
     pub schema_message: ::prost::alloc::string::String,
     /// Further subjects whose schema IDs records may have, separated by commas, in at most 249 bytes.
-    /// An item that ends in `*` is a prefix. Requires schema_subject and feature level 15.
+    /// An item that ends in `*` is a prefix. Requires schema_subject.
     #[prost(string, tag = "16")]
     pub schema_extra_subjects: ::prost::alloc::string::String,
     /// Records older than this are kept only in the cluster's archive, and remain readable. 0 means no
-    /// limit. It has no effect on a compacted topic. Requires feature level 15.
+    /// limit. It has no effect on a compacted topic.
     #[prost(message, optional, tag = "17")]
     pub local_retention: ::core::option::Option<::prost_types::Duration>,
     /// Like local_retention, as a size per partition. 0 and -1 mean unlimited.
     #[prost(int64, tag = "18")]
     pub local_retention_bytes: i64,
     /// If false, the archive does not store the topic's records, and a restore creates it empty. The
-    /// default is true. Requires feature level 15.
+    /// default is true.
     #[prost(bool, optional, tag = "19")]
     pub archive: ::core::option::Option<bool>,
     /// The hash that maps keys to partitions. While a queue group has per-key order or unique jobs, a
@@ -980,8 +977,8 @@ pub struct ListTopicsResponse {
 pub struct UpdateTopicRequest {
     #[prost(message, optional, tag = "1")]
     pub topic: ::core::option::Option<Topic>,
-    /// The path `replication_factor` requires feature level 4. Replicas are then added or removed in
-    /// the background; Cluster.WatchMoves reports the progress.
+    /// With the path `replication_factor`, replicas are added or removed in the background;
+    /// Cluster.WatchMoves reports the progress.
     ///
     /// The path `labels` replaces all labels. `labels.KEY` sets one label, or removes it if it is not
     /// in `topic.labels`.
@@ -1103,7 +1100,7 @@ pub struct ListQuotasRequest {
     pub page_size: i32,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
-    /// Requests `entries` instead of `quotas`. Nodes before version 0.3 ignore it.
+    /// Requests `entries` instead of `quotas`.
     #[prost(bool, tag = "3")]
     pub exact: bool,
 }
@@ -1214,7 +1211,7 @@ pub struct ListAclsResponse {
     pub acls: ::prost::alloc::vec::Vec<Acl>,
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// Whether `exact` was applied. Nodes of version 0.2 ignore it.
+    /// Whether `exact` was applied.
     #[prost(bool, tag = "3")]
     pub exact: bool,
 }
@@ -1687,8 +1684,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "TrimTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the warnings about an intended use of a topic. Changes nothing. Older nodes do not
-        /// implement it.
+        /// Returns the warnings about an intended use of a topic. Changes nothing.
         pub async fn check_topic_usage(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckTopicUsageRequest>,
@@ -1711,7 +1707,6 @@ pub mod admin_client {
             self.inner.unary(req, path, codec).await
         }
         /// Starts a compaction pass on each partition of a compacted topic, or waits for those passes.
-        /// Requires feature level 14.
         pub async fn compact_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::CompactTopicRequest>,
@@ -1758,8 +1753,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "SetQuota"));
             self.inner.unary(req, path, codec).await
         }
-        /// Sets a quota that may inherit limits or apply to a Kafka client ID, which requires feature
-        /// level 16. An entry without limits is removed.
+        /// Sets a quota that may inherit limits or apply to a Kafka client ID. An entry without limits is
+        /// removed.
         pub async fn set_quota_entry(
             &mut self,
             request: impl tonic::IntoRequest<super::SetQuotaEntryRequest>,
@@ -1879,8 +1874,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "DeleteAcl"));
             self.inner.unary(req, path, codec).await
         }
-        /// Applies many changes in one commit, or none of them. Deny ACLs, Kafka's operations and more than
-        /// one change require feature level 16.
+        /// Applies many changes in one commit, or none of them.
         pub async fn change_acls(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeAclsRequest>,
@@ -2030,8 +2024,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "RevokeToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// Sets the password with which Kafka clients log in as a principal. Requires feature level 15.
-        /// From feature level 16, the connections that used the previous password stay open.
+        /// Sets the password with which Kafka clients log in as a principal. The connections that used the
+        /// previous password stay open.
         pub async fn set_password(
             &mut self,
             request: impl tonic::IntoRequest<super::SetPasswordRequest>,
@@ -2163,14 +2157,12 @@ pub mod admin_server {
             tonic::Response<super::TrimTopicResponse>,
             tonic::Status,
         >;
-        /// Returns the warnings about an intended use of a topic. Changes nothing. Older nodes do not
-        /// implement it.
+        /// Returns the warnings about an intended use of a topic. Changes nothing.
         async fn check_topic_usage(
             &self,
             request: tonic::Request<super::CheckTopicUsageRequest>,
         ) -> std::result::Result<tonic::Response<super::Warnings>, tonic::Status>;
         /// Starts a compaction pass on each partition of a compacted topic, or waits for those passes.
-        /// Requires feature level 14.
         async fn compact_topic(
             &self,
             request: tonic::Request<super::CompactTopicRequest>,
@@ -2183,8 +2175,8 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::SetQuotaRequest>,
         ) -> std::result::Result<tonic::Response<super::Quota>, tonic::Status>;
-        /// Sets a quota that may inherit limits or apply to a Kafka client ID, which requires feature
-        /// level 16. An entry without limits is removed.
+        /// Sets a quota that may inherit limits or apply to a Kafka client ID. An entry without limits is
+        /// removed.
         async fn set_quota_entry(
             &self,
             request: tonic::Request<super::SetQuotaEntryRequest>,
@@ -2219,8 +2211,7 @@ pub mod admin_server {
             tonic::Response<super::DeleteAclResponse>,
             tonic::Status,
         >;
-        /// Applies many changes in one commit, or none of them. Deny ACLs, Kafka's operations and more than
-        /// one change require feature level 16.
+        /// Applies many changes in one commit, or none of them.
         async fn change_acls(
             &self,
             request: tonic::Request<super::ChangeAclsRequest>,
@@ -2268,8 +2259,8 @@ pub mod admin_server {
             tonic::Response<super::RevokeTokenResponse>,
             tonic::Status,
         >;
-        /// Sets the password with which Kafka clients log in as a principal. Requires feature level 15.
-        /// From feature level 16, the connections that used the previous password stay open.
+        /// Sets the password with which Kafka clients log in as a principal. The connections that used the
+        /// previous password stay open.
         async fn set_password(
             &self,
             request: tonic::Request<super::SetPasswordRequest>,
@@ -3957,8 +3948,7 @@ pub struct FetchRequest {
     #[prost(bool, tag = "7")]
     pub sparse: bool,
     /// The rack of the client. If set, a leader in another rack can respond with
-    /// preferred_read_replica, and that follower serves the next fetches. Ignored with forwarding, and
-    /// by nodes before version 0.3.
+    /// preferred_read_replica, and that follower serves the next fetches. Ignored with forwarding.
     #[prost(string, tag = "8")]
     pub rack_id: ::prost::alloc::string::String,
 }
@@ -4039,9 +4029,9 @@ pub struct FetchedPartition {
     #[prost(int64, tag = "8")]
     pub next_offset: i64,
     /// Set if a forced recovery after last_fetched_epoch has lost the records from this offset up to
-    /// fetch_offset. Below feature level 17, they are reused. The response has no batches, and
-    /// next_offset equals this offset. It is returned at once, and takes precedence over
-    /// OFFSET_OUT_OF_RANGE. If the offset has been deleted, this is the log start offset instead.
+    /// fetch_offset. The response has no batches, and next_offset equals this offset. It is returned
+    /// at once, and takes precedence over OFFSET_OUT_OF_RANGE. If the offset has been deleted, this is
+    /// the log start offset instead.
     #[prost(int64, optional, tag = "9")]
     pub diverging_offset: ::core::option::Option<i64>,
     /// True if records between fetch_offset and next_offset may have been filtered out or removed. Set
@@ -4050,7 +4040,7 @@ pub struct FetchedPartition {
     #[prost(bool, tag = "10")]
     pub sparse: bool,
     /// The epoch of the responding leader. Send it as last_fetched_epoch together with next_offset.
-    /// Unset if error is set, and by older nodes.
+    /// Unset if error is set.
     #[prost(int64, optional, tag = "11")]
     pub leader_epoch: ::core::option::Option<i64>,
     /// True if compaction may have removed records between fetch_offset and next_offset. The records
@@ -4785,8 +4775,8 @@ pub struct Schedule {
     pub value: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(message, repeated, tag = "9")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// If set, each record expires this long after it was produced, so that runs do not pile up without
-    /// workers. From 1 second to 366 days. Requires feature level 16.
+    /// If set, each record expires this long after it was produced, so that runs do not pile up
+    /// without workers. From 1 second to 366 days.
     #[prost(message, optional, tag = "15")]
     pub expire_after: ::core::option::Option<::prost_types::Duration>,
     /// The principal whose permissions and quota apply to each run.
@@ -4811,9 +4801,9 @@ pub struct CreateScheduleRequest {
     /// If true, return the schedule with its next times without creating it.
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
-    /// If true, an existing schedule of this name is updated, and then runs as the caller. It keeps its
-    /// pause, and its next time unless the rule changes. Requires feature level 16. If false, the call
-    /// fails with ALREADY_EXISTS.
+    /// If true, an existing schedule of this name is updated, and then runs as the caller. It keeps
+    /// its pause, and its next time unless the rule changes. If false, the call fails with
+    /// ALREADY_EXISTS.
     #[prost(bool, tag = "3")]
     pub replace: bool,
 }
@@ -4991,9 +4981,8 @@ pub mod receive_request {
         /// The initial credit. If unset, no records are delivered until a Credit message arrives.
         #[prost(message, optional, tag = "5")]
         pub credit: ::core::option::Option<super::Credit>,
-        /// If this stream creates the group, the group gets this filter, which requires feature level 6.
-        /// Otherwise the call fails with INVALID_ARGUMENT unless the group has the same filter. If
-        /// unset, the group's filter applies.
+        /// If this stream creates the group, the group gets this filter. Otherwise the call fails with
+        /// INVALID_ARGUMENT unless the group has the same filter. If unset, the group's filter applies.
         #[prost(message, optional, tag = "6")]
         pub filter: ::core::option::Option<super::Filter>,
         /// When reopening a stream, the delivery IDs that are still in flight. The worker keeps these
@@ -5014,12 +5003,10 @@ pub mod receive_request {
         pub require_group: bool,
         #[prost(enumeration = "Probe", tag = "11")]
         pub probe: i32,
-        /// If true, the worker receives only the group's canary share. Requires report_group and feature
-        /// level 7. Older nodes ignore this field, so check GroupState.canary.
+        /// If true, the worker receives only the group's canary share. Requires report_group.
         #[prost(bool, tag = "12")]
         pub canary: bool,
-        /// If true, the server sends ReceiveResponse.idle. Older nodes ignore this field, so check
-        /// GroupState.report_idle.
+        /// If true, the server sends ReceiveResponse.idle.
         #[prost(bool, tag = "13")]
         pub report_idle: bool,
         /// In a group with fair_by, the leader stops delivering a tenant's records to this worker after
@@ -5032,10 +5019,10 @@ pub mod receive_request {
         #[prost(uint64, tag = "15")]
         pub sequence: u64,
         /// If true, the worker sends CreditLimit instead of Credit, and grants credit to its other
-        /// streams after `empty`. Older nodes ignore this field, so check GroupState.credit_limits.
+        /// streams after `empty`.
         #[prost(bool, tag = "16")]
         pub credit_limits: bool,
-        /// If true, the server sends ReceiveResponse.cancelled. Older nodes ignore this field.
+        /// If true, the server sends ReceiveResponse.cancelled.
         #[prost(bool, tag = "17")]
         pub report_cancelled: bool,
     }
@@ -5252,8 +5239,7 @@ pub struct PullRequest {
     /// Overrides the lease duration of the group.
     #[prost(message, optional, tag = "5")]
     pub lease_duration: ::core::option::Option<::prost_types::Duration>,
-    /// If true, the worker receives only the group's canary share. Requires feature level 7. Older
-    /// nodes ignore this field, so check PullResponse.canary.
+    /// If true, the worker receives only the group's canary share.
     #[prost(bool, tag = "6")]
     pub canary: bool,
 }
@@ -5296,8 +5282,8 @@ pub mod settle_request {
         /// after the 20th.
         #[prost(bool, tag = "5")]
         pub unprocessed: bool,
-        /// Where the failure occurred, such as stack frames, innermost first, or the last lines of stderr.
-        /// It gets the space that `reason` leaves. Ignored below feature level 17.
+        /// Where the failure occurred, such as stack frames, innermost first, or the last lines of
+        /// stderr. It gets the space that `reason` leaves.
         #[prost(string, tag = "6")]
         pub stack: ::prost::alloc::string::String,
     }
@@ -5315,8 +5301,8 @@ pub mod settle_request {
     #[repr(i32)]
     pub enum Outcome {
         Unspecified = 0,
-        /// The record was processed successfully. From feature level 17, this also succeeds after the
-        /// lease has expired, until the record is delivered again or dead-lettered. So does repeating it.
+        /// The record was processed successfully. This also succeeds after the lease has expired, until
+        /// the record is delivered again or dead-lettered. So does repeating it.
         Ack = 1,
         /// Return the record to the queue. This does not count as a failed attempt.
         Release = 2,
@@ -5396,12 +5382,10 @@ pub struct CancelRequest {
     pub validate_only: bool,
     #[prost(string, tag = "7")]
     pub page_token: ::prost::alloc::string::String,
-    /// Requires feature level 16.
     #[prost(string, tag = "8")]
     pub message_id: ::prost::alloc::string::String,
     /// If true, leased jobs lose their leases and are cancelled at once. Their handlers may still be
-    /// running when the next job of a key is delivered. Requires feature level 17. Older nodes ignore
-    /// this field, and count the jobs as `leased`.
+    /// running when the next job of a key is delivered.
     #[prost(bool, tag = "9")]
     pub revoke_leases: bool,
 }
@@ -5422,14 +5406,13 @@ pub struct CancelResponse {
     /// call has cancelled are not counted by its retry.
     #[prost(int64, tag = "1")]
     pub cancelled: i64,
-    /// A worker holds them and may still acknowledge them. From feature level 16, any other outcome
-    /// cancels them.
+    /// A worker holds them and may still acknowledge them. Any other outcome cancels them.
     #[prost(int64, tag = "2")]
     pub leased: i64,
     /// Like `leased`, but an open transaction has a settlement for them.
     #[prost(int64, tag = "3")]
     pub pending_commit: i64,
-    /// Replayed dead letters, which cannot be cancelled below feature level 16.
+    /// Always 0, because replayed dead letters are cancelled like other records.
     #[prost(int64, tag = "4")]
     pub replayed: i64,
     /// Not cancelled, because they wait to be stored as dead letters.
@@ -5851,7 +5834,7 @@ pub struct DeadLetter {
     pub stored_in: ::core::option::Option<TopicPartition>,
     #[prost(int64, tag = "13")]
     pub stored_offset: i64,
-    /// The timestamp of the original record. Older nodes leave it unset.
+    /// The timestamp of the original record.
     #[prost(int64, optional, tag = "14")]
     pub timestamp_ms: ::core::option::Option<i64>,
     /// The delivery and expiry times of the original record. They are not set in `record`, and a
@@ -5928,8 +5911,8 @@ pub struct ListDeadLettersRequest {
     pub page_size: i32,
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
-    /// Optional filter, such as `cause=REJECTED reason~timeout age<1h correlation_id=trip-7`. From
-    /// release 0.4, `job=0@3` selects a partition and offset.
+    /// Optional filter, such as `cause=REJECTED reason~timeout age<1h correlation_id=trip-7`.
+    /// `job=0@3` selects a partition and offset.
     #[prost(string, tag = "5")]
     pub filter: ::prost::alloc::string::String,
 }
@@ -5959,8 +5942,7 @@ pub struct ReplayDeadLettersRequest {
     pub records_per_second: i32,
     #[prost(bool, tag = "7")]
     pub validate_only: bool,
-    /// If set, replaces records_per_second. Set that field to -1, so that an older node refuses the
-    /// request instead of ignoring the limit.
+    /// If set, replaces records_per_second.
     #[prost(message, optional, tag = "8")]
     pub rate: ::core::option::Option<Rate>,
 }
@@ -6411,7 +6393,7 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Stats"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the state of the job at a position, without a scan. Requires feature level 16.
+        /// Returns the state of the job at a position, without a scan.
         pub async fn get_job(
             &mut self,
             request: impl tonic::IntoRequest<super::GetJobRequest>,
@@ -6431,7 +6413,7 @@ pub mod queue_client {
             self.inner.unary(req, path, codec).await
         }
         /// Lists jobs with their states. Each call reads a bounded part of the topic, so a page may be
-        /// empty although there is a next one. Requires feature level 16.
+        /// empty although there is a next one.
         pub async fn list_jobs(
             &mut self,
             request: impl tonic::IntoRequest<super::ListJobsRequest>,
@@ -6456,8 +6438,7 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("flotilla.v1.Queue", "ListJobs"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes the due time of jobs. Repeat the call with each next_page_token. Requires feature
-        /// level 16.
+        /// Changes the due time of jobs. Repeat the call with each next_page_token.
         pub async fn reschedule(
             &mut self,
             request: impl tonic::IntoRequest<super::RescheduleRequest>,
@@ -6484,7 +6465,7 @@ pub mod queue_client {
         }
         /// Runs a dead, retrying or delayed job now, only in this group. A dead job starts again at its
         /// first attempt. Fails with INVALID_ARGUMENT for a job that is running or was settled otherwise,
-        /// so do not retry it after an unknown outcome. Requires feature level 17.
+        /// so do not retry it after an unknown outcome.
         pub async fn retry_job(
             &mut self,
             request: impl tonic::IntoRequest<super::RetryJobRequest>,
@@ -6510,7 +6491,7 @@ pub mod queue_client {
             self.inner.unary(req, path, codec).await
         }
         /// Lists queue groups with their depth, rates and last error. It confirms no leadership, so the
-        /// counts may be slightly stale. Requires feature level 16.
+        /// counts may be slightly stale.
         pub async fn list_queues(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQueuesRequest>,
@@ -6537,8 +6518,7 @@ pub mod queue_client {
         }
         /// Deletes a queue group. Also deletes the topic that was created for it and its default
         /// dead-letter topic, unless another group uses them. Only Changes.Change can confirm the deletion
-        /// of schedules. It is not idempotent, so do not retry it after an unknown outcome. Requires
-        /// feature level 16.
+        /// of schedules. It is not idempotent, so do not retry it after an unknown outcome.
         pub async fn delete_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteQueueRequest>,
@@ -6564,8 +6544,7 @@ pub mod queue_client {
             self.inner.unary(req, path, codec).await
         }
         /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
-        /// next_page_token, and add up the counts. After an error, retry with the same token. This call
-        /// and the following ones require feature level 15.
+        /// next_page_token, and add up the counts. After an error, retry with the same token.
         pub async fn cancel(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelRequest>,
@@ -6801,13 +6780,13 @@ pub mod queue_server {
             &self,
             request: tonic::Request<super::StatsRequest>,
         ) -> std::result::Result<tonic::Response<super::StatsResponse>, tonic::Status>;
-        /// Returns the state of the job at a position, without a scan. Requires feature level 16.
+        /// Returns the state of the job at a position, without a scan.
         async fn get_job(
             &self,
             request: tonic::Request<super::GetJobRequest>,
         ) -> std::result::Result<tonic::Response<super::Job>, tonic::Status>;
         /// Lists jobs with their states. Each call reads a bounded part of the topic, so a page may be
-        /// empty although there is a next one. Requires feature level 16.
+        /// empty although there is a next one.
         async fn list_jobs(
             &self,
             request: tonic::Request<super::ListJobsRequest>,
@@ -6815,8 +6794,7 @@ pub mod queue_server {
             tonic::Response<super::ListJobsResponse>,
             tonic::Status,
         >;
-        /// Changes the due time of jobs. Repeat the call with each next_page_token. Requires feature
-        /// level 16.
+        /// Changes the due time of jobs. Repeat the call with each next_page_token.
         async fn reschedule(
             &self,
             request: tonic::Request<super::RescheduleRequest>,
@@ -6826,7 +6804,7 @@ pub mod queue_server {
         >;
         /// Runs a dead, retrying or delayed job now, only in this group. A dead job starts again at its
         /// first attempt. Fails with INVALID_ARGUMENT for a job that is running or was settled otherwise,
-        /// so do not retry it after an unknown outcome. Requires feature level 17.
+        /// so do not retry it after an unknown outcome.
         async fn retry_job(
             &self,
             request: tonic::Request<super::RetryJobRequest>,
@@ -6835,7 +6813,7 @@ pub mod queue_server {
             tonic::Status,
         >;
         /// Lists queue groups with their depth, rates and last error. It confirms no leadership, so the
-        /// counts may be slightly stale. Requires feature level 16.
+        /// counts may be slightly stale.
         async fn list_queues(
             &self,
             request: tonic::Request<super::ListQueuesRequest>,
@@ -6845,8 +6823,7 @@ pub mod queue_server {
         >;
         /// Deletes a queue group. Also deletes the topic that was created for it and its default
         /// dead-letter topic, unless another group uses them. Only Changes.Change can confirm the deletion
-        /// of schedules. It is not idempotent, so do not retry it after an unknown outcome. Requires
-        /// feature level 16.
+        /// of schedules. It is not idempotent, so do not retry it after an unknown outcome.
         async fn delete_queue(
             &self,
             request: tonic::Request<super::DeleteQueueRequest>,
@@ -6855,8 +6832,7 @@ pub mod queue_server {
             tonic::Status,
         >;
         /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
-        /// next_page_token, and add up the counts. After an error, retry with the same token. This call
-        /// and the following ones require feature level 15.
+        /// next_page_token, and add up the counts. After an error, retry with the same token.
         async fn cancel(
             &self,
             request: tonic::Request<super::CancelRequest>,
@@ -7889,7 +7865,7 @@ pub struct HeartbeatRequest {
     /// Set in every heartbeat of a member that skips existing records. The coordinator then stores
     /// start offsets and returns them as committed_offset: the end offset for a topic that the group
     /// starts to consume, and the first offset for a partition or topic that was created after the
-    /// group. Older nodes ignore this field.
+    /// group.
     #[prost(bool, tag = "11")]
     pub start_at_end: bool,
     /// Set in every heartbeat of a client that applies Assignment.filter. A group with a filter rejects
@@ -7898,8 +7874,7 @@ pub struct HeartbeatRequest {
     pub supports_filter: bool,
     /// The filter that a joining member requires. Requires supports_filter. It becomes the filter of a
     /// group that has no members, offsets or filter. Otherwise, the join fails with INVALID_ARGUMENT
-    /// unless the group has the same filter. If unset, the member accepts the group's filter. Older
-    /// nodes ignore this field, so verify that the assignment has a filter.
+    /// unless the group has the same filter. If unset, the member accepts the group's filter.
     #[prost(message, optional, tag = "13")]
     pub filter: ::core::option::Option<Filter>,
     /// If true, `filter` is used only if the group does not exist. A member that rejoins sets this and
@@ -7980,7 +7955,7 @@ pub struct HeartbeatResponse {
     #[prost(message, optional, tag = "4")]
     pub session_timeout: ::core::option::Option<::prost_types::Duration>,
     /// How long the member may take to release revoked partitions: the requested timeout, capped at
-    /// the cluster's maximum. Older nodes leave it unset and allow 30 seconds.
+    /// the cluster's maximum.
     #[prost(message, optional, tag = "5")]
     pub rebalance_timeout: ::core::option::Option<::prost_types::Duration>,
 }
@@ -8118,8 +8093,7 @@ pub struct Group {
     /// The topics that at least one member subscribes to.
     #[prost(string, repeated, tag = "15")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Conflicting settings of a queue group. ListGroups omits differences between partitions, and on
-    /// older nodes it sets neither this field nor `queue_policy`.
+    /// Conflicting settings of a queue group. ListGroups omits differences between partitions.
     #[prost(message, repeated, tag = "16")]
     pub warnings: ::prost::alloc::vec::Vec<group::Warning>,
     /// The group receives only the records that match. Responses contain it as an expression. With a
@@ -8148,7 +8122,7 @@ pub struct Group {
     pub max_in_flight_per_tenant: i32,
     /// Queue groups only: every setting that is set, by name, as text. Besides those above (filter,
     /// max_rate, canary, priority_by, fair_by and max_in_flight_per_tenant), there are hold_retention,
-    /// dead_letters and close_uses_attempt from feature level 16.
+    /// dead_letters and close_uses_attempt.
     #[prost(map = "string, string", tag = "23")]
     pub queue_settings: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -8331,8 +8305,7 @@ pub struct ListGroupsRequest {
     /// `<=` and `=`.
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
-    /// The group types to list. If empty, only consumer groups are listed, for compatibility with
-    /// older clients.
+    /// The group types to list. If empty, only consumer groups are listed.
     #[prost(enumeration = "GroupType", repeated, tag = "4")]
     pub group_types: ::prost::alloc::vec::Vec<i32>,
 }
@@ -8359,9 +8332,9 @@ pub struct UpdateGroupRequest {
     /// The field to update: queue_policy, paused_until or filter. An unset filter is removed. Setting a
     /// filter with GROUP_TYPE_CONSUMER creates the group if it does not exist.
     ///
-    /// For a queue group, any combination of queue_policy, filter, max_rate and canary_percent (from
-    /// feature level 7), and priority_by, fair_by and max_in_flight_per_tenant (from level 15). The
-    /// path queue_settings.NAME selects an entry of that map. A setting that is unset is removed.
+    /// For a queue group, any combination of queue_policy, filter, max_rate, canary_percent,
+    /// priority_by, fair_by and max_in_flight_per_tenant. The path queue_settings.NAME selects an
+    /// entry of that map. A setting that is unset is removed.
     #[prost(message, optional, tag = "2")]
     pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
 }
@@ -8475,7 +8448,7 @@ pub mod explain_group_response {
         /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
         /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED, CANARY,
         /// UNACKNOWLEDGED, MAX_BACKLOG, ARCHIVING, RESTORING, TENANT_LIMIT, TENANT_FAILING, ISOLATED,
-        /// LOG_ORDER, SCHEDULE_FAILING or FAILING.
+        /// SCHEDULE_FAILING or FAILING.
         #[prost(string, tag = "3")]
         pub cause: ::prost::alloc::string::String,
         /// A human-readable description that identifies the member, key hash, transactional ID or
@@ -8732,8 +8705,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "GetGroup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Pauses or resumes a group, sets its filter, or sets the policy of a queue group. Pausing a queue
-        /// group requires feature level 5, and filters require feature level 6.
+        /// Pauses or resumes a group, sets its filter, or sets the policy of a queue group.
         ///
         /// The whole policy is replaced. The call is refused if that ends a protection, such as an order by
         /// key, or if a setting removes jobs. Changes.Change updates single fields, and can confirm.
@@ -8812,8 +8784,7 @@ pub mod groups_client {
         /// the members reload their positions.
         ///
         /// For a queue group, settles all records below the target. Unless the target is `latest` or a
-        /// non-negative `shift_by`, settled records from the target on are delivered again. Requires
-        /// feature level 5.
+        /// non-negative `shift_by`, settled records from the target on are delivered again.
         pub async fn seek_group(
             &mut self,
             request: impl tonic::IntoRequest<super::SeekGroupRequest>,
@@ -8917,8 +8888,7 @@ pub mod groups_server {
             &self,
             request: tonic::Request<super::GetGroupRequest>,
         ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status>;
-        /// Pauses or resumes a group, sets its filter, or sets the policy of a queue group. Pausing a queue
-        /// group requires feature level 5, and filters require feature level 6.
+        /// Pauses or resumes a group, sets its filter, or sets the policy of a queue group.
         ///
         /// The whole policy is replaced. The call is refused if that ends a protection, such as an order by
         /// key, or if a setting removes jobs. Changes.Change updates single fields, and can confirm.
@@ -8946,8 +8916,7 @@ pub mod groups_server {
         /// the members reload their positions.
         ///
         /// For a queue group, settles all records below the target. Unless the target is `latest` or a
-        /// non-negative `shift_by`, settled records from the target on are delivered again. Requires
-        /// feature level 5.
+        /// non-negative `shift_by`, settled records from the target on are delivered again.
         async fn seek_group(
             &self,
             request: tonic::Request<super::SeekGroupRequest>,
@@ -10294,8 +10263,7 @@ pub struct GetMetadataRequest {
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// If set, only these topics are returned, which may be none. Unlike with `topics`, a topic that
-    /// the caller may not describe is omitted instead of failing the request. Nodes before version 0.3
-    /// ignore this field.
+    /// the caller may not describe is omitted instead of failing the request.
     #[prost(message, optional, tag = "2")]
     pub selection: ::core::option::Option<get_metadata_request::Selection>,
 }
@@ -11466,8 +11434,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "TransferLeadership"));
             self.inner.unary(req, path, codec).await
         }
-        /// Moves the replicas of a partition to other nodes, and streams the progress. Idempotent. Requires
-        /// feature level 4.
+        /// Moves the replicas of a partition to other nodes, and streams the progress. Idempotent.
         pub async fn move_replicas(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveReplicasRequest>,
@@ -11493,7 +11460,6 @@ pub mod cluster_client {
             self.inner.server_streaming(req, path, codec).await
         }
         /// Moves all replicas off nodes, and streams the progress. The nodes remain members. Idempotent.
-        /// Requires feature level 4.
         pub async fn drain_node(
             &mut self,
             request: impl tonic::IntoRequest<super::DrainNodeRequest>,
@@ -11519,7 +11485,7 @@ pub mod cluster_client {
             self.inner.server_streaming(req, path, codec).await
         }
         /// Approves a node, so that it may join the cluster. Has no effect on a member. Only `node_id` is
-        /// set in the response. Idempotent. Requires feature level 4.
+        /// set in the response. Idempotent.
         pub async fn add_node(
             &mut self,
             request: impl tonic::IntoRequest<super::AddNodeRequest>,
@@ -11541,8 +11507,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "AddNode"));
             self.inner.unary(req, path, codec).await
         }
-        /// Drains nodes, removes them from the cluster, and streams the progress. Idempotent. Requires
-        /// feature level 4.
+        /// Drains nodes, removes them from the cluster, and streams the progress. Idempotent.
         pub async fn remove_node(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
@@ -11618,8 +11583,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "ListMoves"));
             self.inner.unary(req, path, codec).await
         }
-        /// Moves shards back to the nodes that their running moves started from. Idempotent. Requires
-        /// feature level 4.
+        /// Moves shards back to the nodes that their running moves started from. Idempotent.
         pub async fn cancel_moves(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelMovesRequest>,
@@ -11645,7 +11609,7 @@ pub mod cluster_client {
             self.inner.unary(req, path, codec).await
         }
         /// Switches the balancer on or off, sets the rate of moves, or lists the moves that the balancer
-        /// would start. Idempotent. Requires feature level 4.
+        /// would start. Idempotent.
         pub async fn update_balancer(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateBalancerRequest>,
@@ -11723,7 +11687,7 @@ pub mod cluster_client {
         /// Requests that a node that is quarantined, or waiting with an empty data directory, rebuilds its
         /// replicas from its peers. Returns when the node has accepted the request; the health check
         /// `healing` reports the progress. A quarantined node accepts only a request for itself, and
-        /// otherwise returns STORAGE_FAILURE; retry on another node. Requires feature level 3.
+        /// otherwise returns STORAGE_FAILURE; retry on another node.
         pub async fn heal_node(
             &mut self,
             request: impl tonic::IntoRequest<super::HealNodeRequest>,
@@ -11798,8 +11762,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "GetTrace"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the cluster's feature level. Nodes that predate feature levels return UNIMPLEMENTED;
-        /// retry on another node.
+        /// Returns the cluster's feature level.
         pub async fn get_features(
             &mut self,
             request: impl tonic::IntoRequest<super::GetFeaturesRequest>,
@@ -11843,8 +11806,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "UpdateFeatures"));
             self.inner.unary(req, path, codec).await
         }
-        /// Resets log time that an incorrect clock has advanced to the cluster time. Idempotent. Requires
-        /// feature level 2.
+        /// Resets log time that an incorrect clock has advanced to the cluster time. Idempotent.
         pub async fn reset_log_time(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetLogTimeRequest>,
@@ -11990,7 +11952,7 @@ pub mod cluster_client {
             self.inner.unary(req, path, codec).await
         }
         /// Starts a restore point now. Poll GetArchiveStatus until `last_complete` reaches the returned
-        /// number. Retries are safe. Requires feature level 15.
+        /// number. Retries are safe.
         pub async fn flush_archive(
             &mut self,
             request: impl tonic::IntoRequest<super::FlushArchiveRequest>,
@@ -12043,7 +12005,7 @@ pub mod cluster_client {
             self.inner.unary(req, path, codec).await
         }
         /// Makes the cluster read-only for a failover, and then writes its last restore point. Poll
-        /// GetArchiveStatus until `retirement.last_point` is set. Retries are safe. Requires feature level 17.
+        /// GetArchiveStatus until `retirement.last_point` is set. Retries are safe.
         pub async fn retire_cluster(
             &mut self,
             request: impl tonic::IntoRequest<super::RetireClusterRequest>,
@@ -12146,7 +12108,7 @@ pub mod cluster_client {
             self.inner.unary(req, path, codec).await
         }
         /// Creates a read-only topic from a restore point. GetArchiveStatus shows when its partitions are
-        /// readable. After an unknown outcome, check whether the topic exists. Requires feature level 15.
+        /// readable. After an unknown outcome, check whether the topic exists.
         pub async fn restore_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::RestoreTopicRequest>,
@@ -12257,8 +12219,7 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
-        /// Moves the replicas of a partition to other nodes, and streams the progress. Idempotent. Requires
-        /// feature level 4.
+        /// Moves the replicas of a partition to other nodes, and streams the progress. Idempotent.
         async fn move_replicas(
             &self,
             request: tonic::Request<super::MoveReplicasRequest>,
@@ -12273,13 +12234,12 @@ pub mod cluster_server {
             + std::marker::Send
             + 'static;
         /// Moves all replicas off nodes, and streams the progress. The nodes remain members. Idempotent.
-        /// Requires feature level 4.
         async fn drain_node(
             &self,
             request: tonic::Request<super::DrainNodeRequest>,
         ) -> std::result::Result<tonic::Response<Self::DrainNodeStream>, tonic::Status>;
         /// Approves a node, so that it may join the cluster. Has no effect on a member. Only `node_id` is
-        /// set in the response. Idempotent. Requires feature level 4.
+        /// set in the response. Idempotent.
         async fn add_node(
             &self,
             request: tonic::Request<super::AddNodeRequest>,
@@ -12290,8 +12250,7 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
-        /// Drains nodes, removes them from the cluster, and streams the progress. Idempotent. Requires
-        /// feature level 4.
+        /// Drains nodes, removes them from the cluster, and streams the progress. Idempotent.
         async fn remove_node(
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
@@ -12316,8 +12275,7 @@ pub mod cluster_server {
             tonic::Response<super::ListMovesResponse>,
             tonic::Status,
         >;
-        /// Moves shards back to the nodes that their running moves started from. Idempotent. Requires
-        /// feature level 4.
+        /// Moves shards back to the nodes that their running moves started from. Idempotent.
         async fn cancel_moves(
             &self,
             request: tonic::Request<super::CancelMovesRequest>,
@@ -12326,7 +12284,7 @@ pub mod cluster_server {
             tonic::Status,
         >;
         /// Switches the balancer on or off, sets the rate of moves, or lists the moves that the balancer
-        /// would start. Idempotent. Requires feature level 4.
+        /// would start. Idempotent.
         async fn update_balancer(
             &self,
             request: tonic::Request<super::UpdateBalancerRequest>,
@@ -12353,7 +12311,7 @@ pub mod cluster_server {
         /// Requests that a node that is quarantined, or waiting with an empty data directory, rebuilds its
         /// replicas from its peers. Returns when the node has accepted the request; the health check
         /// `healing` reports the progress. A quarantined node accepts only a request for itself, and
-        /// otherwise returns STORAGE_FAILURE; retry on another node. Requires feature level 3.
+        /// otherwise returns STORAGE_FAILURE; retry on another node.
         async fn heal_node(
             &self,
             request: tonic::Request<super::HealNodeRequest>,
@@ -12383,8 +12341,7 @@ pub mod cluster_server {
             tonic::Response<super::GetTraceResponse>,
             tonic::Status,
         >;
-        /// Returns the cluster's feature level. Nodes that predate feature levels return UNIMPLEMENTED;
-        /// retry on another node.
+        /// Returns the cluster's feature level.
         async fn get_features(
             &self,
             request: tonic::Request<super::GetFeaturesRequest>,
@@ -12394,8 +12351,7 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::UpdateFeaturesRequest>,
         ) -> std::result::Result<tonic::Response<super::Features>, tonic::Status>;
-        /// Resets log time that an incorrect clock has advanced to the cluster time. Idempotent. Requires
-        /// feature level 2.
+        /// Resets log time that an incorrect clock has advanced to the cluster time. Idempotent.
         async fn reset_log_time(
             &self,
             request: tonic::Request<super::ResetLogTimeRequest>,
@@ -12440,7 +12396,7 @@ pub mod cluster_server {
             tonic::Status,
         >;
         /// Starts a restore point now. Poll GetArchiveStatus until `last_complete` reaches the returned
-        /// number. Retries are safe. Requires feature level 15.
+        /// number. Retries are safe.
         async fn flush_archive(
             &self,
             request: tonic::Request<super::FlushArchiveRequest>,
@@ -12459,7 +12415,7 @@ pub mod cluster_server {
             tonic::Status,
         >;
         /// Makes the cluster read-only for a failover, and then writes its last restore point. Poll
-        /// GetArchiveStatus until `retirement.last_point` is set. Retries are safe. Requires feature level 17.
+        /// GetArchiveStatus until `retirement.last_point` is set. Retries are safe.
         async fn retire_cluster(
             &self,
             request: tonic::Request<super::RetireClusterRequest>,
@@ -12494,7 +12450,7 @@ pub mod cluster_server {
             tonic::Status,
         >;
         /// Creates a read-only topic from a restore point. GetArchiveStatus shows when its partitions are
-        /// readable. After an unknown outcome, check whether the topic exists. Requires feature level 15.
+        /// readable. After an unknown outcome, check whether the topic exists.
         async fn restore_topic(
             &self,
             request: tonic::Request<super::RestoreTopicRequest>,
@@ -16026,8 +15982,7 @@ pub mod add_to_transaction_request {
     pub enum Item {
         #[prost(message, tag = "2")]
         Offsets(super::CommitOffsetsRequest),
-        /// Queue settlements that take effect on commit. Requires feature level 9. OUTCOME_EXTEND is not
-        /// allowed.
+        /// Queue settlements that take effect on commit. OUTCOME_EXTEND is not allowed.
         ///
         /// Commit only after every settlement has been accepted. If the call fails, retry it with the
         /// same settlements, or abort. Once the request has reached the coordinator, a commit fails with
@@ -16182,8 +16137,7 @@ pub struct AbortTransactionRequest {
     #[prost(string, tag = "1")]
     pub transactional_id: ::prost::alloc::string::String,
     /// Aborts only the transaction of this producer and epoch, and fails with INVALID_TXN_STATE if it
-    /// is not open. Below feature level 11, the comparison is not atomic with the abort. Older nodes
-    /// return INVALID_ARGUMENT for the empty `transactional_id`.
+    /// is not open.
     #[prost(message, optional, tag = "2")]
     pub transaction: ::core::option::Option<TransactionContext>,
 }
