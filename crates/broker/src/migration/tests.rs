@@ -246,7 +246,9 @@ async fn a_new_leader_completes_the_migration_after_any_command() {
 async fn a_group_without_a_record_delivers_without_a_controller() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     let broker = Arc::clone(cluster.broker(NodeId(1)));
-    create_on(&broker, create("orders"), vec![NodeId(1)]).await;
+    for name in ["orders", "orders.workers.dlq"] {
+        create_on(&broker, create(name), vec![NodeId(1)]).await;
+    }
     let shard = send(&broker, 7, NewRecord::default()).await;
     cluster.kill(NodeId(2));
     cluster.kill(NodeId(3));
