@@ -16,7 +16,7 @@ mod queues;
 mod tests;
 
 use crate::core::Core;
-use crate::core::control::{Error, read_state};
+use crate::core::control::{Error, is_migrated, read_state};
 use flotilla_machine::controller::{CLUSTER_FEATURE, Command, Controller};
 use flotilla_machine::level::QUEUE_RECORDS;
 use flotilla_types::FeatureLevel;
@@ -47,10 +47,6 @@ impl Core {
     pub(crate) fn has_queue_records(&self) -> bool {
         self.read_controller(has_queue_records).unwrap_or(false)
     }
-}
-
-pub(crate) fn is_migrated(state: &Controller) -> bool {
-    state.level() >= FeatureLevel::OLDEST
 }
 
 fn has_queue_records(state: &Controller) -> bool {

@@ -12,7 +12,7 @@ pub(crate) mod summaries;
 pub(crate) mod version;
 
 pub use error::Error;
-pub(crate) use proposals::{read_state, refused};
+pub(crate) use proposals::{is_migrated, read_state, refused};
 pub(crate) use routing::{ControlComponent, ControllerLeader, ShardLeader};
 pub(crate) use version::Version;
 

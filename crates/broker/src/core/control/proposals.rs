@@ -4,12 +4,11 @@ use super::{Error, Version};
 use crate::core::Core;
 use crate::core::reserve::Table;
 use crate::forward::RequestError;
-use crate::migration::is_migrated;
 use flotilla_machine::controller::{Command, Controller, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, LogIndex, Reason, ShardId};
+use flotilla_types::{Failure, FeatureLevel, LogIndex, Reason, ShardId};
 use std::sync::Arc;
 
 impl Core {
@@ -127,6 +126,11 @@ fn new_entry<'a>(state: &'a Controller, command: &'a Command) -> Option<(Table<'
         }
         _ => None,
     }
+}
+
+/// Whether the controller has a level at which this build serves.
+pub(crate) fn is_migrated(state: &Controller) -> bool {
+    state.level() >= FeatureLevel::OLDEST
 }
 
 pub(crate) fn read_state<T>(controller: &Shard, read: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
