@@ -1,14 +1,11 @@
-"""Both sides of a handler process. A thread of the parent owns the process, so that neither API blocks on its pipe."""
+"""The parent's side of a handler process. A thread owns the process, so that neither API blocks on its pipe."""
 
-import asyncio
-import ctypes
 import multiprocessing
 import multiprocessing.util
 import os
 import pickle
 import queue
 import signal
-import sys
 import threading
 from contextlib import suppress
 from multiprocessing.connection import Connection, wait
@@ -16,17 +13,15 @@ from multiprocessing.process import BaseProcess
 
 from .._asyncio import ASYNC
 from .._errors import FlotillaError
-from .._modes import BLOCKING, Mode, NotAwaitedError, Signal, complete
+from .._modes import Mode, Signal
 from .._runtime import log
 from .._session import CLOSE_TIMEOUT
 from .._types import Job, LeaseState
-from .handling import RELEASE, Handler, Settlement, fail_attempt, failure, handle
+from . import child
+from .handling import RELEASE, Handler, Settlement, failure
 
 # How often the thread checks the job, and whether a process has ended whose own children keep its pipes open.
 _CHECK_INTERVAL = 0.1
-# The parent's other messages are jobs, and the states of their leases.
-_STOP = "stop"
-_PR_SET_PDEATHSIG = 1
 
 
 def pickle_handler(handler: Handler) -> bytes:
@@ -91,7 +86,7 @@ class HandlerProcess:
             with connection:
                 with theirs:
                     arguments = theirs, pickled_handler, self._mode is ASYNC
-                    process = context.Process(target=_child_main, args=arguments, name="flotilla-handler")
+                    process = context.Process(target=child.main, args=arguments, name="flotilla-handler")
                     process.start()
                     self._process = process
                 try:
@@ -115,7 +110,7 @@ class HandlerProcess:
             connection.send(job)
             self._result = self._receive(process, connection, job)
             self.changed.notify()
-        connection.send(_STOP)
+        connection.send(child.STOP)
 
     def _next_job(self, process: BaseProcess) -> Job | None:
         while process.is_alive():
@@ -151,52 +146,3 @@ class HandlerProcess:
         process.join()
         code = process.exitcode or 0
         self._ending = f"exited with code {code}" if code >= 0 else f"was killed by signal {-code}"
-
-
-def _child_main(connection: Connection, pickled_handler: bytes, is_async: bool) -> None:
-    """Sends None when it is ready. For each job, it sends the settlement, or an exception that stops the worker."""
-    # Only the worker ends this process, also if a terminal or a service manager signals all its processes.
-    if hasattr(os, "setsid"):
-        os.setsid()
-    # Unlike SIG_IGN, a function is not inherited by the programs that the handler starts.
-    signal.signal(signal.SIGTERM, lambda *_: None)
-    if sys.platform == "linux":
-        # `_read` cannot detect the parent's end while the handler holds the GIL.
-        with suppress(AttributeError, OSError):
-            ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
-    handler = pickle.loads(pickled_handler)
-    jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
-    threading.Thread(target=_read, args=(connection, jobs), name="flotilla-jobs", daemon=True).start()
-    runner, mode = asyncio.Runner(), ASYNC if is_async else BLOCKING
-    connection.send(None)
-    try:
-        while job := jobs.get():
-            call = _handle(mode, handler, job)
-            connection.send(runner.run(call) if is_async else complete(call))
-    except NotAwaitedError as error:
-        connection.send(error)
-    finally:
-        runner.close()
-
-
-async def _handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
-    """After `sys.exit`, the parent fails the attempt with the exit code."""
-    try:
-        return await handle(mode, handler, job)
-    except (NotAwaitedError, SystemExit):
-        raise
-    except BaseException as error:
-        return fail_attempt(job, error)
-
-
-def _read(connection: Connection, jobs: queue.SimpleQueue[Job | None]) -> None:
-    job = None
-    try:
-        while (message := connection.recv()) != _STOP:
-            if isinstance(message, Job):
-                jobs.put(job := message)
-            elif job and isinstance(message, LeaseState):
-                job._lease = message
-    except (EOFError, OSError):
-        os._exit(1)
-    jobs.put(None)
