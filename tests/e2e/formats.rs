@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
-/// As `formats/make` has it.
+/// As in `formats/make` and `formats/make-cluster`.
 const CLUSTER_ID: &str = "f0071a00-0000-4000-8000-000000000001";
 /// Only an administrator can list passwords and quotas.
 const TOKEN_FILE: &str = "admin.token";
@@ -23,38 +23,51 @@ fn words(line: &str) -> Vec<&str> {
 /// A node on a copy of the packed directory. Its clock starts a minute after the directory was written, so message ids
 /// and committed offsets have not expired, whatever today's date is.
 fn cluster(packed: &Path, data: &Path, bucket: &Path) -> Cluster {
-    let unpacked = Command::new("tar").arg("-xzf").arg(packed).arg("-C").arg(data).status();
-    assert!(unpacked.expect("tar is there").success(), "{}", packed.display());
+    unpack(packed, data);
     let mut settings = String::new();
     if data.join("bucket").exists() {
         std::fs::rename(data.join("bucket"), bucket).expect("both are temporary directories");
-        let token = data.join(TOKEN_FILE);
-        let generated =
-            ended(binaries::command(&binaries::plain().cli).args(["token", "generate"]), &["token"], "")
-                .succeeded();
-        std::fs::write(&token, generated.out).expect("a temporary directory");
-        settings = format!(
-            "[archive]\nurl = \"file://{}\"\n[auth]\nmode = \"optional\"\nadmin_token_file = \"{}\"\n",
-            bucket.display(),
-            token.display()
-        );
+        settings = format!("[archive]\nurl = \"file://{}\"\n{}", bucket.display(), create_token(data));
     }
     let mut cluster = Cluster::with_data(1, &settings, |_| Some(data.to_owned()));
     let written = std::fs::metadata(data.join("marker")).expect("every format has a marker").mtime();
     set_wall_clock(&mut cluster.nodes[0], (written + 60) * 1000);
-    let config = cluster.nodes[0].config();
-    let text = std::fs::read_to_string(&config).expect("it was written");
-    let is_id = |line: &&str| line.starts_with("cluster_id = ");
-    let id = text.lines().find(is_id).expect("a node has a cluster");
-    let text = text.replace(id, &format!("cluster_id = \"{CLUSTER_ID}\""));
-    std::fs::write(config, text).expect("it can be written again");
+    set_cluster(&cluster, &format!("cluster_id = \"{CLUSTER_ID}\""));
     cluster
+}
+
+fn unpack(packed: &Path, directory: &Path) {
+    let unpacked = Command::new("tar").arg("-xzf").arg(packed).arg("-C").arg(directory).status();
+    assert!(unpacked.expect("tar is there").success(), "{}", packed.display());
+}
+
+/// Writes [`TOKEN_FILE`], and returns the settings with which a node accepts it.
+fn create_token(directory: &Path) -> String {
+    let token = directory.join(TOKEN_FILE);
+    let generated =
+        ended(binaries::command(&binaries::plain().cli).args(["token", "generate"]), &["token"], "")
+            .succeeded();
+    std::fs::write(&token, generated.out).expect("a temporary directory");
+    format!("[auth]\nmode = \"optional\"\nadmin_token_file = \"{}\"\n", token.display())
+}
+
+/// Replaces the line with `cluster_id` in each node's configuration.
+fn set_cluster(cluster: &Cluster, lines: &str) {
+    for node in &cluster.nodes {
+        let text = std::fs::read_to_string(node.config()).expect("it was written");
+        let id = text.lines().find(|line| line.starts_with("cluster_id = ")).expect("a node has a cluster");
+        std::fs::write(node.config(), text.replace(id, lines)).expect("it can be written again");
+    }
 }
 
 /// The format in the identity file.
 fn format(data: &Path) -> u32 {
     let identity = std::fs::read(data.join("identity")).expect("every format has an identity file");
     u32::from_le_bytes(identity[8..12].try_into().expect("four bytes"))
+}
+
+fn format_at(level: FeatureLevel) -> u32 {
+    3 + level.get()
 }
 
 /// Everything that was acknowledged is there, in order and with its positions.
@@ -74,26 +87,26 @@ fn assert_whole(cluster: &Cluster, format: u32) {
     let names: Vec<&str> =
         topics.as_array().into_iter().flatten().filter_map(|t| t["topic"].as_str()).collect();
     let mut expected = vec!["once", "orders"];
-    if format >= 3 + FeatureLevel::SCHEMAS.get() {
+    if format >= 11 {
         expected.push("typed");
         let versions = run(cluster, &words("schema list typed-value -o json"), "").json();
         assert_eq!(versions.as_array().map(Vec::len), Some(2), "{versions}");
         let decoded = run(cluster, &words("consume typed --until-end"), "").json();
         assert_eq!(decoded["cents"], 1250, "{decoded}");
     }
-    if format >= 3 + FeatureLevel::COMPACTION.get() {
+    if format >= 17 {
         expected.push("prices");
         assert_eq!(output(cluster, "consume prices --until-end -f %k,%v\\n"), "pear,20\napple,12\n");
     }
-    if format >= 3 + FeatureLevel::V0_2.get() {
+    if format >= 18 {
         expected.extend(["jobs", "shared", "tiered", "trimmed"]);
         assert_level_15_state(cluster);
     }
-    if format >= 3 + FeatureLevel::V0_3.get() {
+    if format >= 19 {
         expected.extend(["tasks", "tasks.mail.dlq"]);
         assert_level_16_state(cluster);
     }
-    if format >= 3 + FeatureLevel::V0_4.get() {
+    if format >= 20 {
         expected.extend(["recovered", "reminders", "sqs", "widened"]);
         assert_level_17_state(cluster);
     }
@@ -220,9 +233,10 @@ async fn what_earlier_versions_have_written_opens_whole() {
             (&2.into(), &1.into()),
             "message ids are remembered"
         );
-        assert_eq!(format(data.path()), written.max(3), "the format waits for the feature level");
+        let migrated = written.max(format_at(FeatureLevel::OLDEST));
+        assert_eq!(format(data.path()), migrated, "a higher format waits for its feature level");
         run(&cluster, &words("cluster upgrade finalize"), "").succeeded();
-        assert_eq!(format(data.path()), 3 + FeatureLevel::LATEST.get());
+        assert_eq!(format(data.path()), format_at(FeatureLevel::LATEST));
         // Adds an index row of the latest format to a partition with older ones.
         run(&cluster, &words("produce once -f %i,%v\\n"), "id-12,once 12\n").succeeded();
         // This version has written to it meanwhile.
@@ -231,10 +245,10 @@ async fn what_earlier_versions_have_written_opens_whole() {
         assert_whole(&cluster, written);
         let once = run(&cluster, &words("consume once --until-end -f %v\\n"), "").succeeded();
         assert_eq!(once.out.lines().count(), 12, "{}", once.out);
-        if written >= 3 + FeatureLevel::V0_2.get() {
+        if written >= 18 {
             use_level_15_state(&cluster).await;
         }
-        if written >= 3 + FeatureLevel::V0_4.get() {
+        if written >= 20 {
             use_level_17_state(&cluster);
         }
         cluster.assert_healthy();
