@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
-/// As in `formats/make` and `formats/make-cluster`.
+/// As in `formats/make`.
 const CLUSTER_ID: &str = "f0071a00-0000-4000-8000-000000000001";
 /// Only an administrator can list passwords and quotas.
 const TOKEN_FILE: &str = "admin.token";
