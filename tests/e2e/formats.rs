@@ -1,5 +1,7 @@
 //! Data directories that earlier versions have written open whole. `formats/make` writes one with the programs of any version.
 
+mod clusters;
+
 use flotilla_testkit::until;
 use flotilla_tests::binaries;
 use flotilla_tests::clock_offset::set_wall_clock;
@@ -11,7 +13,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
-/// As in `formats/make`.
+/// As in `formats/make` and `formats/make-cluster`.
 const CLUSTER_ID: &str = "f0071a00-0000-4000-8000-000000000001";
 /// Only an administrator can list passwords and quotas.
 const TOKEN_FILE: &str = "admin.token";

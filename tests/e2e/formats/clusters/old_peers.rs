@@ -1,0 +1,66 @@
+//! A node does not migrate its directory while a peer serves at an older level.
+
+use super::fixture::Fixture;
+use crate::formats::output;
+use flotilla_testkit::PROGRESS;
+use flotilla_tests::binaries::{self, Binaries};
+use flotilla_tests::provided;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// Every file below `directory`, with its content.
+fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for entry in std::fs::read_dir(directory).expect("a directory") {
+        let path = entry.expect("readable").path();
+        if path.is_dir() {
+            found.extend(files(&path));
+        } else {
+            found.insert(path.clone(), std::fs::read(path).expect("readable"));
+        }
+    }
+    found
+}
+
+/// Returns a cluster that runs the previous release at an older level, after this build has refused to start as node 3.
+async fn refuse_upgrade(old: &Binaries) -> Fixture {
+    let mut fixture = Fixture::unpack("0.3.0");
+    (1..=3).for_each(|id| fixture.use_build(id, old));
+    fixture.cluster.start_all().await;
+    fixture.use_build(3, binaries::plain());
+    let node = fixture.cluster.node(3);
+    let before = files(&node.data);
+    node.start();
+    let status = node.wait_exit(PROGRESS).await;
+    let log = node.log_end();
+    assert_eq!(status.and_then(|status| status.code()), Some(1), "{log}");
+    assert!(files(&node.data) == before, "the directory has changed");
+    for remedy in ["`flotilla cluster upgrade finalize`", "stop all nodes"] {
+        assert!(log.contains(remedy), "{log}");
+    }
+    fixture
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an earlier release: scripts/soak"]
+async fn a_refused_node_starts_after_the_previous_release_has_finalized() {
+    let old = provided::previous_release();
+    let mut fixture = refuse_upgrade(&old).await;
+    fixture.use_build(3, &old);
+    fixture.cluster.start_all().await;
+    output(&fixture.cluster, "cluster upgrade finalize");
+    for id in [3, 2, 1] {
+        fixture.use_build(id, binaries::plain());
+        fixture.cluster.start_all().await;
+    }
+    fixture.assert_whole().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an earlier release: scripts/soak"]
+async fn a_refused_node_starts_after_all_nodes_have_stopped() {
+    let mut fixture = refuse_upgrade(&provided::previous_release()).await;
+    (1..=3).for_each(|id| fixture.use_build(id, binaries::plain()));
+    fixture.cluster.start_all().await;
+    fixture.assert_whole().await;
+}
