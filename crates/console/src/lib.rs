@@ -50,6 +50,7 @@ mod url;
 mod wire;
 
 pub use error::Error;
+pub use records::export::record_fields;
 pub use route::Route;
 pub use sections::routes;
 pub use state::{Console, Settings};

@@ -465,8 +465,8 @@ fn kafka_access_commands() -> Vec<(&'static str, Command)> {
             C::Old(controller::OldCommand::ChangeKafkaRule {
                 principal: principal(),
                 resource: "topic:a*".parse().unwrap(),
-                granted: flotilla_types::access::KafkaOperations::ALTER_CONFIGS,
-                revoked: flotilla_types::access::KafkaOperations::IDEMPOTENT_WRITE,
+                granted: flotilla_types::access::KafkaOperations(2),
+                revoked: flotilla_types::access::KafkaOperations(4),
             }),
         ),
     ];

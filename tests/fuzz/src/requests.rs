@@ -40,7 +40,8 @@ pub fn run(data: &[u8]) {
         }),
         7 => again::<v1::Metadata>(bytes, |metadata| {
             for route in &metadata.topics {
-                let _ = convert::cluster::route_from_wire(route);
+                let _ = convert::topic_id(Some(&route.topic_id));
+                let _: Vec<_> = route.leaders.iter().map(convert::errors::leader_from_wire).collect();
             }
         }),
         8 => again::<v1::HeartbeatRequest>(bytes, |_| ()),

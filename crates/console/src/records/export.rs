@@ -152,9 +152,9 @@ fn append(
         }
         let decoded = converter.decode_for_export(record).and_then(Result::ok).map(|decoded| decoded.json);
         if is_csv {
-            CSV.write(&fields(topic, record), decoded.as_deref(), &mut file);
+            CSV.write(&record_fields(topic, record), decoded.as_deref(), &mut file);
         } else {
-            let mut line = json::to_json(&fields(topic, record)).to_string();
+            let mut line = json::to_json(&record_fields(topic, record)).to_string();
             if let Some(decoded) = &decoded {
                 json::append_decoded(&mut line, decoded);
             }
@@ -165,7 +165,8 @@ fn append(
     file
 }
 
-fn fields<'a>(topic: &'a TopicName, record: &'a Record) -> Fields<'a> {
+/// A record as the CLI's formats write it.
+pub fn record_fields<'a>(topic: &'a TopicName, record: &'a Record) -> Fields<'a> {
     Fields {
         topic: topic.as_str(),
         partition: record.partition,

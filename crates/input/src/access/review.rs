@@ -12,7 +12,7 @@ pub struct Finding {
     pub remedy: String,
 }
 
-/// How an ACL differs from the one that Kafka's tools show for it. The remedy requires feature level 16.
+/// How an ACL differs from the one that Kafka's tools show for it.
 pub fn difference_from_kafka(acl: &Acl) -> Option<Finding> {
     if acl.resource.class() == ResourceClass::Subject {
         return None;

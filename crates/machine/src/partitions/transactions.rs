@@ -105,10 +105,6 @@ impl Transactions {
         self.open.get(&producer)
     }
 
-    pub fn open_count(&self) -> usize {
-        self.open.len()
-    }
-
     /// The open and aborted transactions, which count against [`TRANSACTIONS_MAX`].
     pub fn tracked_count(&self) -> usize {
         self.open.len().saturating_add(self.aborted.len())

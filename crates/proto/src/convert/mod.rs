@@ -5,7 +5,6 @@
 
 pub mod admin;
 pub mod changes;
-pub mod cluster;
 pub mod errors;
 pub mod log;
 pub mod queue;

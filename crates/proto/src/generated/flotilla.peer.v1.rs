@@ -215,7 +215,7 @@ pub struct Hello {
     pub incarnation: u64,
     #[prost(enumeration = "Lane", tag = "7")]
     pub lane: i32,
-    /// Unset in builds that predate feature levels, which support only level 0.
+    /// A peer that omits it is refused.
     #[prost(message, optional, tag = "8")]
     pub levels: ::core::option::Option<FeatureLevels>,
     /// The store's last batch number when the process started. Older builds send 0.

@@ -9,7 +9,7 @@ use flotilla_broker::health::{self, Health};
 use flotilla_broker::partitions::{Filter, ListPartitions};
 use flotilla_broker::routes::{Routes, TopicRoute};
 use flotilla_broker::{MetadataUpdate, admin};
-use flotilla_proto::convert::cluster::{Route, route_to_wire};
+use flotilla_proto::convert::errors::leader_to_wire;
 use flotilla_proto::convert::{self, Invalid};
 use flotilla_proto::v1;
 use flotilla_proto::v1::cluster_server::Cluster;
@@ -493,21 +493,14 @@ fn nodes_to_wire(routes: &Routes) -> Vec<v1::Node> {
 }
 
 fn topic_to_wire(routes: &Routes, topic: &TopicRoute) -> v1::metadata::TopicRoute {
-    route_to_wire(&Route {
-        topic: topic.name.clone(),
-        topic_id: Some(topic.id),
-        leaders: topic.partitions.iter().map(|partition| routes.hint(partition.leader)).collect(),
-        deleted: false,
-    })
+    let hints = topic.partitions.iter().map(|partition| routes.hint(partition.leader));
+    let leaders = hints.map(|hint| hint.as_ref().map(leader_to_wire).unwrap_or_default()).collect();
+    v1::metadata::TopicRoute { leaders, deleted: false, ..gone(topic) }
 }
 
 fn gone(topic: &TopicRoute) -> v1::metadata::TopicRoute {
-    route_to_wire(&Route {
-        topic: topic.name.clone(),
-        topic_id: Some(topic.id),
-        leaders: Vec::new(),
-        deleted: true,
-    })
+    let (topic, topic_id) = (topic.name.as_str().to_owned(), topic.id.to_wire());
+    v1::metadata::TopicRoute { topic, topic_id, leaders: Vec::new(), deleted: true }
 }
 
 /// Adds this node's quarantine to a peer's report, which lacks it if this node is not a member.

@@ -203,10 +203,9 @@ impl<'a> Admission<'a> {
         }
         self.members.write().merge(&members);
         let opening = discovered.seeds.iter().find(|seed| seed.state == wire::NodeState::Opening);
-        let older = discovered.older_build().map(|address| format!("{address} (it runs an older build)"));
         let other_port = discovered.wrong_ports.iter().find(|(server, _)| matches!(server, Server::Node(_)));
         let other_port = other_port.map(|(_, why)| format!("a node in `join` ({why})"));
-        Ok(older.or(other_port).or_else(|| opening.map(|seed| format!("{} (it is starting)", seed.address))))
+        Ok(other_port.or_else(|| opening.map(|seed| format!("{} (it is starting)", seed.address))))
     }
 
     /// Probes until there is a decision, and returns the last replies.

@@ -38,7 +38,7 @@ pub(crate) struct Seed {
 #[derive(Debug, Default)]
 pub(crate) struct Discovered {
     pub(crate) seeds: Vec<Seed>,
-    /// By address. `UNIMPLEMENTED` indicates an older build.
+    /// By address.
     pub(crate) failures: Vec<(String, Status)>,
     /// What listens at the addresses that are not peer ports, with an explanation.
     pub(crate) wrong_ports: Vec<(Server, String)>,
@@ -57,12 +57,6 @@ impl Discovered {
     /// The seeds that belong to a cluster that exists.
     pub(crate) fn in_cluster(&self) -> impl Iterator<Item = &Seed> {
         self.seeds.iter().filter(|seed| !seed.members.is_empty())
-    }
-
-    /// An address with a build that predates joining.
-    pub(crate) fn older_build(&self) -> Option<&str> {
-        let older = self.failures.iter().find(|(_, status)| status.code() == tonic::Code::Unimplemented);
-        older.map(|(address, _)| address.as_str())
     }
 }
 

@@ -10,12 +10,7 @@ use flotilla_types::Offset;
 use std::collections::BTreeSet;
 
 impl Queue {
-    /// Whether the filter does not apply to a record.
-    pub fn bypasses_filter(&self, offset: Offset) -> bool {
-        self.record(offset).is_some_and(|record| record.dead.is_some() || record.is_replayed)
-    }
-
-    /// Splits a range at the `leased` and pending records and at those that bypass the filter. Returns the parts that contain an
+    /// Splits a range at the `leased` and pending records and at dead and replayed ones. Returns the parts that contain an
     /// unsettled record.
     pub fn skippable(&self, range: Run, leased: &BTreeSet<Offset>) -> Vec<Run> {
         self.split(range, leased, |record| record.dead.is_some() || record.is_replayed)

@@ -150,11 +150,6 @@ fn select_cluster(configured: ClusterId, discovered: &Discovered) -> Result<Opti
 }
 
 fn describe_wait(discovered: &Discovered) -> String {
-    if let Some(address) = discovered.older_build() {
-        return format!(
-            "{address} runs an older build or another gRPC service; upgrade all nodes, or correct `join`"
-        );
-    }
     let idle = discovered.seeds.iter().map(|seed| format!("{} (not serving)", seed.address));
     let failed =
         discovered.failures.iter().map(|(address, status)| format!("{address} ({})", status.message()));

@@ -10,7 +10,7 @@ use flotilla_broker::gateway::{Read, ReadLimits};
 use flotilla_broker::produce::NewRecord;
 use flotilla_broker::{Broker, Context};
 use flotilla_export::input::{self, Input};
-use flotilla_export::{Fields, json as line};
+use flotilla_export::json as line;
 use flotilla_filter::Filter;
 use flotilla_types::{PartitionId, TimestampMs, TopicName, limits};
 use serde::Deserialize;
@@ -200,21 +200,7 @@ pub(super) async fn write_records(
 }
 
 fn write_record(converter: Option<&Converter>, topic: &TopicName, record: &Record, more: Value) -> String {
-    let mut object = line::to_json(&Fields {
-        topic: topic.as_str(),
-        partition: record.partition,
-        offset: record.offset,
-        leader_epoch: record.leader_epoch,
-        timestamp: record.timestamp,
-        key: record.key.as_deref(),
-        value: record.value.as_deref(),
-        headers: record.headers.iter().map(|header| (header.key.as_str(), &header.value[..])).collect(),
-        message_id: record.message_id.as_deref(),
-        producer: record.producer,
-        deliver_at: record.deliver_at,
-        expire_at: record.expire_at,
-        schema_id: record.schema_id,
-    });
+    let mut object = line::to_json(&flotilla_console::record_fields(topic, record));
     if let (Some(object), Value::Object(more)) = (object.as_object_mut(), more) {
         // A delivery has no leader epoch and no producer.
         object.retain(|name, _| !["leader_epoch", "producer_id", "producer_epoch"].contains(&name.as_str()));

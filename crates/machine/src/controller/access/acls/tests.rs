@@ -34,19 +34,15 @@ fn released(acl: &Acl, permission: Permission, resource: Resource<'_>) -> bool {
     if acl.resource.class() == ResourceClass::Cluster && native.has(Operation::Admin) {
         return true;
     }
-    let alters_configs = legacy.intersects(KafkaOperations::ALTER_CONFIGS);
+    let [describes_configs, alters_configs, writes_idempotently] = [1, 2, 4].map(|bit| legacy.0 & bit != 0);
     acl.resource.covers(&resource)
         && match permission {
             // These now apply to all topics. No request required them.
             Permission::Create | Permission::Delete if resource == Resource::CLUSTER => false,
             // Every principal could obtain a producer id.
-            Permission::IdempotentWrite if legacy.intersects(KafkaOperations::IDEMPOTENT_WRITE) => true,
+            Permission::IdempotentWrite if writes_idempotently => true,
             Permission::AlterConfigs if alters_configs => true,
-            Permission::Describe | Permission::DescribeConfigs
-                if alters_configs || legacy.intersects(KafkaOperations::DESCRIBE_CONFIGS) =>
-            {
-                true
-            }
+            Permission::Describe | Permission::DescribeConfigs if alters_configs || describes_configs => true,
             _ => native.allow(permission.operation()),
         }
 }
