@@ -404,8 +404,7 @@ impl Producer {
         let is_count_valid = (1..=limits::BATCH_MAX_RECORDS as usize).contains(&records.len());
         if bytes > limit || !is_count_valid {
             // The topic may allow more, and an error must name its limit.
-            let current = self.shared.client.describe_topic(topic.name.as_str()).await;
-            limit = limit.max(batch_limit(current.as_ref().map(|current| &current.topic.config)));
+            limit = limit.max(self.current_batch_limit(&topic, &records).await?);
         }
         let largest = limits::largest_body(limit);
         let drop_group = |had_any, record: &mut Encodable| record.drop_optional_headers() || had_any;
@@ -577,6 +576,17 @@ impl Producer {
             return Err(Error::fatal(Reason::BatchTooLarge, message));
         }
         Ok(limit)
+    }
+
+    /// Returns the topic's size limit of a batch. Only records that exceed the known limit wait for a slow lookup.
+    async fn current_batch_limit(&self, topic: &Topic, records: &[Encodable]) -> Result<usize> {
+        let (client, name) = (&self.shared.client, topic.name.as_str());
+        let largest = limits::largest_body(topic.batch_limit);
+        Ok(match client.describe_topic(name).await {
+            Some(current) => batch_limit(Some(&current.topic.config)),
+            None if packed_len(self.shared.options.compression, records) <= largest => topic.batch_limit,
+            None => batch_limit(Some(&crate::admin::topic_of(client, name).await?.config)),
+        })
     }
 
     async fn reserve(&self, topic: &Topic, bytes: usize) -> Result<()> {

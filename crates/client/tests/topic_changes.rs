@@ -137,3 +137,19 @@ async fn a_running_producer_adopts_a_lower_batch_limit() {
     produce(&producer).await;
     assert_eq!(counts().0 - requests, counts().1 - batches, "no further batch is refused");
 }
+
+#[tokio::test]
+async fn a_slow_lookup_does_not_lower_a_size_limit() {
+    // Each producer's lookups hang until it would have to refuse the records.
+    for (records, bytes, hung_lookups) in [(1, 3 << 20, 1), (3, 1 << 20, 2), (3, 200 << 10, usize::MAX)] {
+        let mock = Mock::start(1, 1);
+        let config = flotilla_proto::v1::TopicConfig { max_batch_bytes: 4 << 20, ..Default::default() };
+        *mock.cluster.topic_config.lock() = Some(config);
+        *mock.cluster.hung_lookups.lock() = hung_lookups;
+        let options = ProducerOptions { compression: Compression::None, ..Default::default() };
+        let producer = connect(&mock).await.producer(options);
+        let batch = vec![Record::new(vec![7; bytes]); records];
+        let deliveries = producer.send_batch(TOPIC, PartitionId(0), batch, None).await.unwrap();
+        assert_eq!(futures::future::try_join_all(deliveries).await.unwrap().len(), records);
+    }
+}

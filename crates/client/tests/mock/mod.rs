@@ -141,6 +141,10 @@ pub struct Cluster {
     pub metadata_watches: Mutex<Vec<usize>>,
     /// The only node that implements `GetFeatures`.
     pub upgraded: Mutex<Option<usize>>,
+    /// The number of further `GetTopic` requests that get no response.
+    pub hung_lookups: Mutex<usize>,
+    /// The settings that `GetTopic` returns.
+    pub topic_config: Mutex<Option<v1::TopicConfig>>,
     pub moves: Mutex<Moves>,
     pub group: Mutex<groups::Group>,
     pub transactions: Mutex<transactions::Transactions>,
@@ -183,6 +187,8 @@ impl Mock {
             membership: Mutex::new((1, HashSet::new())),
             metadata_requests: Mutex::default(),
             metadata_watches: Mutex::default(),
+            hung_lookups: Mutex::default(),
+            topic_config: Mutex::default(),
             moves: Mutex::default(),
             group: Mutex::default(),
             transactions: Mutex::default(),

@@ -404,7 +404,13 @@ impl Admin for Node {
             return Err(Status::not_found("no such topic"));
         }
         let partition_count = self.cluster.partitions.lock().len() as i32;
-        Ok(Response::new(v1::Topic { topic, partition_count, ..Default::default() }))
+        let hung = *self.cluster.hung_lookups.lock();
+        if hung > 0 {
+            *self.cluster.hung_lookups.lock() -= 1;
+            return std::future::pending().await;
+        }
+        let config = self.cluster.topic_config.lock().clone();
+        Ok(Response::new(v1::Topic { topic, partition_count, config, ..Default::default() }))
     }
 
     async fn create_topic(&self, _: Request<v1::CreateTopicRequest>) -> Answer<v1::Topic> {
