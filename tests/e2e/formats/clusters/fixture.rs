@@ -1,5 +1,6 @@
 //! A cluster on a copy of a fixture. Its clock starts at the time of the crash, whatever today's date is.
 
+use super::QUEUE_RECORDS_FORMAT;
 use super::history::History;
 use crate::formats::{CLUSTER_ID, TOKEN_FILE, create_token, format, format_at, output, set_cluster, unpack};
 use flotilla_testkit::{eventually, until};
@@ -48,8 +49,10 @@ impl Fixture {
         let path = directory.path();
         unpack(&flotilla_tests::root().join(format!("tests/e2e/formats/clusters/{name}.tar.gz")), path);
         let manifest = std::fs::read(path.join("manifest.json")).expect("every fixture has one");
-        let Manifest { killed_at_ms, history, restore_point } =
+        let Manifest { killed_at_ms, mut history, mut restore_point } =
             serde_json::from_slice(&manifest).expect("`make-cluster` has written it");
+        history.has_results = format(&path.join("node-1")) >= QUEUE_RECORDS_FORMAT;
+        restore_point.iter_mut().for_each(|point| point.history.has_results = history.has_results);
         let mut settings = create_token(path);
         if restore_point.is_some() {
             settings += &format!("[archive]\nurl = \"{}\"\n", archive_url(&directory));

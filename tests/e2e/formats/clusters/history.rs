@@ -22,6 +22,9 @@ pub struct History {
     /// Appended to the names of topics that were restored beside their originals.
     #[serde(skip)]
     suffix: &'static str,
+    /// Whether the release stored why a job was settled.
+    #[serde(skip)]
+    pub has_results: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -210,6 +213,7 @@ impl History {
                 // Releases before 0.3.0 did not store leases.
                 State::Leased | State::Unsettled => &["RUNNING", "WAITING"],
                 State::Finished => &["FINISHED", "SETTLED"],
+                State::Rejected | State::Exhausted if !self.has_results => &["SETTLED"],
                 State::Rejected | State::Exhausted if self.suffix.is_empty() => &["DEAD"],
                 State::Rejected | State::Exhausted | State::Unknown => continue,
             };
