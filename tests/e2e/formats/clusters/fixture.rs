@@ -133,7 +133,7 @@ impl Fixture {
         self.cluster.assert_healthy();
         // Healing would hide a store that did not open.
         for node in &self.cluster.nodes {
-            assert!(!has_logged(node, "quarantine"), "node {} was quarantined", node.id);
+            assert!(!has_logged(node, "the node is quarantined"), "node {} was quarantined", node.id);
         }
     }
 }

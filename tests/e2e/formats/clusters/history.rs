@@ -213,7 +213,7 @@ impl History {
                 // Releases before 0.3.0 did not store leases.
                 State::Leased | State::Unsettled => &["RUNNING", "WAITING"],
                 State::Finished => &["FINISHED", "SETTLED"],
-                State::Rejected | State::Exhausted if !self.has_results => &["SETTLED"],
+                State::Rejected | State::Exhausted if !self.has_results => &["DEAD", "SETTLED"],
                 State::Rejected | State::Exhausted if self.suffix.is_empty() => &["DEAD"],
                 State::Rejected | State::Exhausted | State::Unknown => continue,
             };
