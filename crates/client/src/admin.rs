@@ -35,6 +35,7 @@ mod log_time;
 mod moves;
 mod nodes;
 mod passwords;
+mod previous_release;
 mod quotas;
 mod recovery;
 mod routes;

@@ -115,7 +115,7 @@ async fn round(
     loop {
         let mut failed: Option<Error> = None;
         let endpoints = client.metadata.endpoints();
-        let mut too_old = 0;
+        let mut too_old = Vec::new();
         for endpoint in &endpoints {
             let left = deadline.since(clock.monotonic());
             let stamp = around.as_ref().map(|around| &around.stamp);
@@ -126,15 +126,7 @@ async fn round(
             match result {
                 Ok(answer) => return Ok((answer, may_be_applied)),
                 // During a rolling upgrade, another node may implement it.
-                Err(error) if error.is_unknown_call() => {
-                    too_old += 1;
-                    if too_old == endpoints.len() {
-                        return Err(final_error(
-                            error.context("no node implements this call"),
-                            may_be_applied,
-                        ));
-                    }
-                }
+                Err(error) if error.is_unknown_call() => too_old.push(error),
                 Err(error) if may_repeat(&error, repeat) => {
                     if let Some(around) = around {
                         around.retried(&client.tracing, &error);
@@ -149,12 +141,23 @@ async fn round(
                 Err(error) => return Err(final_error(error, may_be_applied)),
             }
         }
+        let too_old_count = too_old.len();
+        if let Some(error) = too_old.pop()
+            && too_old_count * 2 > endpoints.len()
+            && failed.as_ref().is_none_or(Error::is_unreachable)
+        {
+            return Err(final_error(
+                error.context("no node implements this call; upgrade the nodes"),
+                may_be_applied,
+            ));
+        }
         let mut failed = failed.unwrap_or_else(|| Error::invalid("no endpoints were given"));
         let pause = backoff.pause(&*client.options.random, failed.retry_after());
         if deadline.since(clock.monotonic()) <= pause {
-            if too_old > 0 {
-                failed = failed
-                    .context(format!("{too_old} nodes are too old for this call, and another one failed"));
+            if too_old_count > 0 {
+                failed = failed.context(format!(
+                    "{too_old_count} nodes are too old for this call, and another one failed"
+                ));
             }
             return Err(final_error(failed, may_be_applied));
         }

@@ -6,7 +6,7 @@ use flotilla_client::{Client, Options};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_without_a_call_are_skipped() {
-    let mock = Mock::start(3, 1);
+    let mut mock = Mock::start(3, 1);
     let admin = Client::connect(mock.endpoints(), Options::default()).await.unwrap().admin();
     let error = admin.features().await.unwrap_err();
     assert_eq!(error.reason(), Some(Reason::UnsupportedVersion));
@@ -17,4 +17,7 @@ async fn nodes_without_a_call_are_skipped() {
     for _ in 0..20 {
         assert_eq!(admin.features().await.unwrap().detail, "from node 2");
     }
+
+    mock.kill(2);
+    assert_eq!(admin.features().await.unwrap_err().reason(), Some(Reason::UnsupportedVersion));
 }
