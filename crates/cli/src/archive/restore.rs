@@ -174,7 +174,10 @@ fn expiry_warning(expiring: &ExpiringTopic) -> String {
     } else {
         format!("any records from before {}", rfc3339(expiring.before))
     };
-    format!("when the restore is finished, the retention of topic {} deletes {which}", expiring.topic)
+    format!(
+        "when the restore is finished, the retention of topic {} deletes {which}, unless a queue group holds them",
+        expiring.topic
+    )
 }
 
 pub(super) fn status_row(restore: &RestoreStatus) -> Value {

@@ -35,8 +35,7 @@ pub enum Command {
     Health(HealthArguments),
     /// List the nodes of the cluster
     ///
-    /// The state and load of the nodes require describe on the cluster. They are empty without that permission, and on
-    /// clusters that do not report them.
+    /// The state and load of the nodes require describe on the cluster. They are empty without that permission.
     Nodes(nodes::Arguments),
     /// List partitions with their leaders and replicas
     Partitions {

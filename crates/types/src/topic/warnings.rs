@@ -1,4 +1,4 @@
-//! The warnings about topics that nodes return. The CLI derives the same ones if a node is too old for that.
+//! The warnings about topics that nodes return.
 
 use super::{ResolvedSettings, TopicSettings, Value};
 use crate::plural::counted;
