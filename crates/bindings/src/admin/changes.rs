@@ -21,7 +21,11 @@ pub(super) async fn send(session: &Session, args: &Args, change: &Change) -> Res
     // The callers accept an existing queue, so its creation is idempotent.
     let may_repeat =
         |failure: &Failure| failure.outcome_unknown && matches!(change, Change::CreateQueue { .. });
-    match retry(session, may_repeat, || async { Ok(admin.change(change, confirm.clone()).await?) }).await {
+    match retry(session, may_repeat, || async {
+        Ok(admin.change_with_fallback(change, confirm.clone()).await?)
+    })
+    .await
+    {
         Ok(changed) => {
             changed.queue_warnings.iter().for_each(|warning| tracing::warn!("{}", warning.message));
             Ok(changed)

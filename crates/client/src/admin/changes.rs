@@ -108,13 +108,10 @@ pub struct Changed {
 
 impl Admin {
     /// Makes a change, or with [`Confirm::DryRun`] only returns its result and its effects. If `confirm` does not accept
-    /// an effect, nothing is changed, and the error has the metadata key [`UNCONFIRMED`](super::UNCONFIRMED).
-    ///
-    /// Nodes of release 0.4.0 report no effects, so they have no dry run and need no confirmation. They only update and
-    /// delete topics, create, update, purge and delete queues, and delete schedules.
+    /// an effect, nothing is changed, and the error has the metadata key [`UNCONFIRMED`](super::UNCONFIRMED). Requires
+    /// a node of release 0.5; see [`Self::change_with_fallback`].
     pub async fn change(&self, change: &Change, confirm: Confirm) -> Result<Changed> {
         let repeat = if confirm == Confirm::DryRun { Repeat::Freely } else { change.repeat() };
-        let needs_effects = !matches!(confirm, Confirm::Nothing | Confirm::Everything);
         let request =
             v1::ChangeRequest { change: Some(change.to_wire()?), confirm: confirm_to_wire(confirm) };
         let call = self.call_needing_capacity(repeat, |channel| {
@@ -123,12 +120,7 @@ impl Admin {
                 ChangesClient::new(channel).max_decoding_message_size(DECODE_MAX_BYTES).change(request).await
             }
         });
-        let (response, may_be_applied) = match call.await {
-            Err(error) if error.is_unknown_call() && !needs_effects => {
-                return Box::pin(self.change_on_previous_release(change, error)).await;
-            }
-            result => result?,
-        };
+        let (response, may_be_applied) = call.await?;
         if repeat != Repeat::Freely {
             self.client.metadata.refresh();
         }
@@ -161,7 +153,7 @@ impl Admin {
 
     /// Creates or updates a queue without a confirmation.
     pub(crate) async fn change_queue(&self, change: &Change) -> Result<(QueueGroup, QueueSettings)> {
-        let changed = self.change(change, Confirm::Nothing).await?;
+        let changed = self.change_with_fallback(change, Confirm::Nothing).await?;
         changed.queue.ok_or_else(|| Error::outcome_unknown("invalid response: the queue is missing"))
     }
 }

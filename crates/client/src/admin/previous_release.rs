@@ -1,23 +1,32 @@
 //! Makes the changes that programs use with the calls of release 0.4.0, whose nodes lack `Changes.Change`. Those nodes apply
 //! their own rules, and report no effects. Delete this module when the client no longer supports that release.
 
-use super::{Admin, Change, Changed, NewTopic};
+use super::{Admin, Change, Changed, Confirm, NewTopic};
 use crate::call::{Repeat, anywhere};
 use crate::error::{Error, Result};
 use crate::groups::admin::SeekTo;
 use crate::groups::coordinator::groups;
-use crate::queue::admin::{DeleteOptions, QueueChanges, QueueGroup, QueuePolicy, QueueSettings};
+use crate::queue::admin::{DeletedQueue, QueueChanges, QueueGroup, QueuePolicy, QueueSettings};
 use flotilla_proto::v1;
 use flotilla_types::Reason;
 use flotilla_types::topic::TopicSettings;
 
 impl Admin {
+    /// Like [`Self::change`], but also works if all nodes run release 0.4.0. Those report no effects, so they have no dry run
+    /// and need no confirmation. They only update and delete topics, create, update, purge and delete queues, and delete
+    /// schedules. A deleted queue keeps its topics.
+    pub async fn change_with_fallback(&self, change: &Change, confirm: Confirm) -> Result<Changed> {
+        let needs_effects = !matches!(confirm, Confirm::Nothing | Confirm::Everything);
+        match self.change(change, confirm).await {
+            Err(error) if error.is_unknown_call() && !needs_effects => {
+                Box::pin(self.fall_back(change, error)).await
+            }
+            result => result,
+        }
+    }
+
     /// Fails with `unsupported` if that release has no equivalent.
-    pub(super) async fn change_on_previous_release(
-        &self,
-        change: &Change,
-        unsupported: Error,
-    ) -> Result<Changed> {
+    async fn fall_back(&self, change: &Change, unsupported: Error) -> Result<Changed> {
         let mut changed = Changed::default();
         match change {
             Change::UpdateTopic { topic, update, settings, replication_factor } => {
@@ -46,8 +55,14 @@ impl Admin {
                 changed.queue = Some(self.replace_policy(name, topics, &policy, settings).await?);
             }
             Change::DeleteQueue { name, force } => {
-                let options = DeleteOptions { force: *force, dry_run: false };
-                changed.deleted_queue = Some(self.delete_queue(name, options).await?);
+                // `Queue.DeleteQueue` would also delete a topic that is older than the queue.
+                let topics = self.queue_group(name).await?.topics;
+                self.delete_group(name, *force).await?;
+                let keep = |topic| {
+                    (topic, "release 0.4.0 does not record for which queue it was created".to_owned())
+                };
+                let kept_topics = topics.into_iter().map(keep).collect();
+                changed.deleted_queue = Some(DeletedQueue { deleted_topics: Vec::new(), kept_topics });
             }
             Change::PurgeQueue { name } => {
                 // The next call would also move a consumer group.

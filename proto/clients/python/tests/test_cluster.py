@@ -269,6 +269,22 @@ def test_queue_administration(client: fc.Client, api: Api) -> None:
     api.run(body)
 
 
+def test_a_queue_changes_only_what_it_names(client: fc.Client) -> None:
+    client.create_topic("older", partitions=1)
+    queue = client.queue("older")
+    queue.create(max_deliveries=2)
+    queue.create(max_deliveries=2)
+    assert client.configure_queue_group("older", lease=45).max_deliveries == 2
+    queue.send("job")
+    queue.purge()
+    assert client.queue_depth("older", group="older").available == 0
+    deletion = queue.delete()
+    assert (deletion.deleted_topics, list(deletion.kept_topics)) == ([], ["older"])
+    assert client.list_offsets("older") == {0: 1}
+    client.queue("newer").create(partitions=2)
+    assert client.update_topic("newer", retention=86_400 * 30).partitions == 2
+
+
 @each_api
 def test_priorities_cancellation_and_schedules(client: fc.Client, api: Api) -> None:
     topic = f"ranked-{api.is_async}"

@@ -3,9 +3,7 @@
 use super::policy::{QueueGroup, QueuePolicy};
 use super::settings::{QueueChanges, QueueSettings};
 use crate::admin::{Admin, Change, Confirm, NewTopic};
-use crate::call::{Repeat, anywhere};
 use crate::error::Result;
-use crate::queue::wire::queue;
 use flotilla_proto::v1;
 use flotilla_types::TimestampMs;
 use flotilla_types::topic::TopicSettings;
@@ -80,7 +78,9 @@ impl Admin {
     /// Skips all unsettled jobs, including delayed and retrying ones. The records, the dead letters and other groups are
     /// not affected. After an error, some partitions may have been purged.
     pub async fn purge_queue(&self, name: &str) -> Result<()> {
-        let changed = self.change(&Change::PurgeQueue { name: name.to_owned() }, Confirm::Nothing).await?;
+        let changed = self
+            .change_with_fallback(&Change::PurgeQueue { name: name.to_owned() }, Confirm::Nothing)
+            .await?;
         match changed.seeked.into_iter().flat_map(|plan| plan.errors).next() {
             Some((topic, partition, error)) => Err(error.context(format!("{topic}/{partition}"))),
             None => Ok(()),
@@ -90,14 +90,8 @@ impl Admin {
     /// Deletes a queue group. Also deletes the topic that was created for it and its default dead-letter topic, unless
     /// another group uses them.
     pub async fn delete_queue(&self, name: &str, options: DeleteOptions) -> Result<DeletedQueue> {
-        let DeleteOptions { force, dry_run } = options;
-        let repeat = if dry_run { Repeat::Freely } else { Repeat::WhileNothingHappened };
-        let response = anywhere(self.inner(), repeat, |channel| {
-            let request = v1::DeleteQueueRequest { group_id: name.to_owned(), force, validate_only: dry_run };
-            async move { queue(channel).delete_queue(request).await }
-        })
-        .await?;
-        self.inner().metadata.refresh();
-        Ok(DeletedQueue::from_wire(response))
+        let change = Change::DeleteQueue { name: name.to_owned(), force: options.force };
+        let confirm = if options.dry_run { Confirm::DryRun } else { Confirm::Nothing };
+        Ok(self.change_with_fallback(&change, confirm).await?.deleted_queue.unwrap_or_default())
     }
 }
