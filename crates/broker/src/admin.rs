@@ -34,7 +34,10 @@ use controller::{
     UpdateTopicRequest,
 };
 use flotilla_types::error::Describe;
-use flotilla_types::{NodeId, Offset, Permission, ProducerEpoch, ProducerId, Resource, TopicId, TopicName};
+use flotilla_types::topic::TopicSettings;
+use flotilla_types::{
+    FeatureLevel, NodeId, Offset, Permission, ProducerEpoch, ProducerId, Resource, TopicId, TopicName,
+};
 use futures::future::join_all;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -114,11 +117,12 @@ impl Admin {
     async fn try_create(
         &self,
         context: &Context,
-        create: CreateTopic,
+        mut create: CreateTopic,
         assignment: Option<&[Vec<NodeId>]>,
         request: u128,
     ) -> Result<Topic, Error> {
         validate::create(&self.core, &create)?;
+        self.adapt_window(&mut create.config);
         let request = CreateTopicRequest::new(&create, request);
         let TopicResponse { topic, version } = match assignment {
             Some(nodes) => {
@@ -135,6 +139,11 @@ impl Admin {
             self.await_leaders(context, &topic.name, topic.id).await;
         }
         Ok(topic)
+    }
+
+    /// Below feature level 18, deduplication is disabled by storing no window. A leader of release 0.4.0 refuses a window of 0.
+    fn adapt_window(&self, config: &mut TopicSettings) {
+        config.dedup_window.take_if(|window| window.is_zero() && !self.has_level(FeatureLevel::V0_5));
     }
 
     pub async fn get_topic(&self, _context: &Context, name: &TopicName) -> Result<Topic, Error> {
@@ -189,10 +198,11 @@ impl Admin {
     async fn try_update(
         &self,
         context: &Context,
-        update: UpdateTopic,
+        mut update: UpdateTopic,
         constraint: Option<Constraint<'_>>,
     ) -> Result<Topic, Error> {
         validate::update(&self.core, &update)?;
+        self.adapt_window(&mut update.config);
         self.recheck(context)?;
         let request =
             UpdateTopicRequest { bases: context.consent.bases(), ..UpdateTopicRequest::new(&update) };

@@ -164,7 +164,6 @@ impl Admin {
     ) -> Result<TopicResponse, Error> {
         let CreateTopicRequest { topic: mut wanted, validate_only, request } = create;
         compaction::adopt_kafka_labels(&mut wanted.config, &mut wanted.labels);
-        self.adapt_window(&mut wanted.config);
         let controller = self.confirmed_controller().await?;
         if self.disk.state() == DiskState::Full {
             return Err(Error::DiskFull(self.info.id.get()));
@@ -275,7 +274,6 @@ impl Admin {
             }
             config.archive = Some(false);
         }
-        self.adapt_window(&mut config);
         config.check()?;
         // Kafka accepts a retention that does not apply. Other senders of this constraint have checked it.
         if !matches!(constraint, Some(Constraint::Labels(_))) {
@@ -349,11 +347,6 @@ impl Admin {
             partitions: Vec::new(),
         };
         Ok(TopicResponse { topic, version: self.version() })
-    }
-
-    /// Below feature level 18, deduplication is disabled by storing no window.
-    fn adapt_window(&self, config: &mut TopicSettings) {
-        config.dedup_window.take_if(|window| window.is_zero() && !self.has_level(FeatureLevel::V0_5));
     }
 
     async fn delete_here(&self, name: &TopicName, id: Option<TopicId>) -> Result<Version, Error> {

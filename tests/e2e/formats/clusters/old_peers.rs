@@ -1,4 +1,4 @@
-//! A node does not migrate its directory while a peer serves at an older level.
+//! A node does not migrate its directory while a peer serves at an older level, and cooperates with the previous release.
 
 use super::fixture::Fixture;
 use crate::formats::output;
@@ -63,4 +63,21 @@ async fn a_refused_node_starts_after_all_nodes_have_stopped() {
     (1..=3).for_each(|id| fixture.use_build(id, binaries::plain()));
     fixture.cluster.start_all().await;
     fixture.assert_whole().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an earlier release: scripts/soak"]
+async fn deduplication_is_disabled_under_a_controller_of_the_previous_release() {
+    let (mut fixture, old) = (Fixture::unpack("0.4.0"), provided::previous_release());
+    for id in [1, 2] {
+        fixture.use_build(id, &old);
+        fixture.cluster.node(id).start();
+    }
+    fixture.cluster.node(1).wait_ready(PROGRESS).await;
+    fixture.cluster.start_all().await;
+    for window in ["10m", "0"] {
+        output(&fixture.cluster, &format!("topic update orders --dedup-window {window} --yes"));
+    }
+    // A window would forbid this.
+    output(&fixture.cluster, "topic update orders --partitions 3 --yes");
 }
