@@ -4,6 +4,7 @@ use super::fixture::Fixture;
 use crate::formats::output;
 use flotilla_testkit::PROGRESS;
 use flotilla_tests::binaries::{self, Binaries};
+use flotilla_tests::command::run_at;
 use flotilla_tests::provided;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -75,9 +76,15 @@ async fn deduplication_is_disabled_under_a_controller_of_the_previous_release() 
     }
     fixture.cluster.node(1).wait_ready(PROGRESS).await;
     fixture.cluster.start_all().await;
-    for window in ["10m", "0"] {
-        output(&fixture.cluster, &format!("topic update orders --dedup-window {window} --yes"));
+    let upgraded = fixture.cluster.node(3).client();
+    for command in [
+        "topic create plain --dedup-window 0",
+        "topic update orders --dedup-window 10m",
+        "topic update orders --dedup-window 0 --yes",
+        // A window would forbid this.
+        "topic update orders --partitions 3 --yes",
+    ] {
+        run_at(&upgraded, &command.split(' ').collect::<Vec<_>>(), "").succeeded();
     }
-    // A window would forbid this.
-    output(&fixture.cluster, "topic update orders --partitions 3 --yes");
+    output(&fixture.cluster, "cluster health --cluster-only --exit-when-healthy --timeout 2m");
 }
