@@ -84,7 +84,7 @@ async fn deduplication_is_disabled_under_a_controller_of_the_previous_release() 
         // A window would forbid this.
         "topic update orders --partitions 3 --yes",
     ] {
-        run_at(&upgraded, &command.split(' ').collect::<Vec<_>>(), "").succeeded();
+        run_at(&upgraded, &command.split(' ').chain(["--forward"]).collect::<Vec<_>>(), "").succeeded();
     }
     output(&fixture.cluster, "cluster health --cluster-only --exit-when-healthy --timeout 2m");
 }
