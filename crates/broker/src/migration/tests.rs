@@ -153,6 +153,10 @@ async fn a_group_keeps_its_definition_its_pause_and_the_state_of_each_job() {
         );
         let listed = broker.list_queue_groups(&context(), ListGroups::default()).await.unwrap();
         assert_eq!(listed.groups.len(), 1);
+        match broker.list_queues(&context(), crate::ListQueues::default()).await {
+            Ok(listed) => assert_eq!(listed.queues.len(), 1),
+            Err(error) => assert!(error.to_string().contains("are being migrated"), "{error}"),
+        }
         broker.core.has_queue_records()
     };
     until("the migration", is_complete).await;

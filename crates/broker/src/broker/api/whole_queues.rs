@@ -38,6 +38,10 @@ impl Broker {
         };
         // Without a controller, the list may be outdated.
         tokio::time::timeout(NODE_TIMEOUT, self.queues.refresh_queue_records()).await.ok();
+        if !self.core.has_queue_records() && !self.core.routes().topics.is_empty() {
+            let why = "the queue groups are being migrated, which needs a leader for every partition";
+            return Err(Error::Unavailable(why.to_owned()));
+        }
         let mut selected = self.select_queues(context, &list, size + 1)?;
         let next = (selected.len() > size).then(|| selected[size - 1].0.clone());
         selected.truncate(size);
