@@ -156,7 +156,7 @@ const RECREATE: &str = "flotilla topic delete $ID --yes; flotilla topic create $
 const FUNCTIONS: &str =
     "undeclare() { flotilla quota set $ID.a --requests 1 >&2; echo 'quotas: []' >$DIR/f; echo $DIR/f; }
 enqueue() { flotilla queue send $ID b >&2; echo $ID; }
-expire() { until flotilla topic update $ID --retention 1s --dry-run 2>&1 | grep effect: >&2; do sleep 0.05; done; echo $ID; }
+expire() { until flotilla topic update $ID --retention 1s --dry-run 2>&1 | grep 'effect: delete' >&2; do sleep 0.05; done; echo $ID; }
 register() { flotilla schema register $ID $1.avsc >&2; echo $ID; }
 commit() { flotilla group seek $ID.c$2 --topic $ID --to $1 --yes >&2; echo $ID.c$2; }
 is_at() { flotilla group seek $ID.c --to +0 --dry-run -o csv | grep ^$ID,0,$1,; }";
