@@ -379,18 +379,18 @@ async fn offsets(
     let admin = session.client().await?.admin();
     let seen = Isolation::ReadUncommitted;
     let starts = admin.offsets(topic, OffsetQuery::Earliest, seen).await?;
-    let ends = admin.offsets(topic, OffsetQuery::Latest, seen).await?;
+    let ends = admin.offsets_with_gaps(topic, OffsetQuery::Latest, seen).await?;
     let then = match time {
         Some(time) => Some(admin.offsets(topic, OffsetQuery::At(time), seen).await?),
         None => None,
     };
-    let rows = starts.iter().zip(&ends).enumerate().map(|(place, (start, end))| {
+    let rows = starts.iter().zip(&ends).enumerate().map(|(place, (start, (end, skipped)))| {
         json!({
             "topic": topic,
             "partition": start.partition,
             "log_start_offset": start.offset,
             "high_watermark": end.offset,
-            "records": end.offset.get().saturating_sub(start.offset.get()),
+            "records": skipped.count_between(start.offset.get(), end.offset.get()),
             "offset_at": then.as_ref().and_then(|then| then.get(place)).filter(|at| at.found).map(|at| at.offset),
         })
     });

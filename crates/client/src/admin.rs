@@ -397,10 +397,22 @@ impl Admin {
         query: OffsetQuery,
         isolation: Isolation,
     ) -> Result<Vec<ListedOffset>> {
+        let listed = self.offsets_with_gaps(topic, query, isolation).await?;
+        Ok(listed.into_iter().map(|(listed, _)| listed).collect())
+    }
+
+    /// Like [`Self::offsets`], with the offsets that a restore or a forced recovery has skipped in each partition. Use
+    /// them to count records, or to find a position relative to the result.
+    pub async fn offsets_with_gaps(
+        &self,
+        topic: &str,
+        query: OffsetQuery,
+        isolation: Isolation,
+    ) -> Result<Vec<(ListedOffset, offsets::SkippedOffsets)>> {
         let count = self.client.metadata.topic(topic).await?.partitions.len() as u32;
         let timeout = self.client.options.call_timeout;
         let each = (0..count).map(|partition| {
-            offsets::list(&self.client, topic, PartitionId(partition), query, isolation, timeout)
+            offsets::list_with_gaps(&self.client, topic, PartitionId(partition), query, isolation, timeout)
         });
         futures::future::join_all(each).await.into_iter().collect()
     }

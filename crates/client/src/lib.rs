@@ -90,7 +90,7 @@ pub use consumer::{Consumer, Position, Truncation};
 pub use error::{Class, Error, Result};
 pub use groups::admin::PARTIAL_RESULTS;
 pub use groups::{GroupConsumer, GroupHandle, GroupOptions};
-pub use offsets::{ListedOffset, OffsetQuery};
+pub use offsets::{ListedOffset, OffsetQuery, SkippedOffsets};
 pub use outcomes::SentRecords;
 pub use producer::{Delivered, Delivery, FAILED_SENDS, Producer};
 pub use queue::{QueueConsumer, QueueOptions};

@@ -10,6 +10,7 @@ pub use flotilla_proto::convert::log::Position as OffsetQuery;
 use flotilla_proto::convert::log::{Isolation, isolation_to_wire, position_to_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::log_client::LogClient;
+pub use flotilla_types::skipped::SkippedOffsets;
 use flotilla_types::{Offset, PartitionId, Reason, TimestampMs};
 use std::time::Duration;
 
@@ -38,6 +39,18 @@ pub(crate) async fn list(
     isolation: Isolation,
     timeout: Duration,
 ) -> Result<ListedOffset> {
+    Ok(list_with_gaps(client, topic, partition, query, isolation, timeout).await?.0)
+}
+
+/// Like [`list`], with the partition's skipped offsets.
+pub(crate) async fn list_with_gaps(
+    client: &Inner,
+    topic: &str,
+    partition: PartitionId,
+    query: OffsetQuery,
+    isolation: Isolation,
+    timeout: Duration,
+) -> Result<(ListedOffset, SkippedOffsets)> {
     let mut around = client.tracing.around(None);
     let outcome = follow(client, topic, partition, query, isolation, timeout, &mut around).await;
     ended(&client.tracing, around, outcome)
@@ -51,7 +64,7 @@ async fn follow(
     isolation: Isolation,
     timeout: Duration,
     around: &mut Option<Box<Around>>,
-) -> Result<ListedOffset> {
+) -> Result<(ListedOffset, SkippedOffsets)> {
     let clock = &client.options.clock;
     let deadline = clock.monotonic().plus(timeout);
     let mut backoff = Backoff::default();
@@ -84,7 +97,7 @@ async fn once(
     query: OffsetQuery,
     isolation: Isolation,
     around: Option<&Around>,
-) -> Result<ListedOffset> {
+) -> Result<(ListedOffset, SkippedOffsets)> {
     client.metadata.load(topic).await;
     let routes = client.metadata.routes();
     let name = || format!("partition {topic}/{partition}");
@@ -123,12 +136,15 @@ async fn once(
     let asked = results.len() == positions.len();
     let found = results.last().is_some_and(|result| result.offset >= 0);
     match results.iter().rev().find(|result| result.offset >= 0).filter(|_| asked) {
-        Some(result) => Ok(ListedOffset {
-            partition,
-            offset: Offset(result.offset as u64),
-            timestamp: if found { result.timestamp_ms } else { 0 },
-            found,
-        }),
+        Some(result) => {
+            let timestamp = if found { result.timestamp_ms } else { 0 };
+            let listed = ListedOffset { partition, offset: Offset(result.offset as u64), timestamp, found };
+            let gaps = result
+                .gaps
+                .iter()
+                .map(|gap| (Offset(gap.start_offset as u64), Offset(gap.end_offset as u64)));
+            Ok((listed, SkippedOffsets(gaps.collect())))
+        }
         None => Err(Error::outcome_unknown(format!("{}: the response contains no offset", name()))),
     }
 }

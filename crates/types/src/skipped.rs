@@ -38,6 +38,28 @@ impl SkippedOffsets {
             .filter(|(start, end)| *start < position && end.get() - position.get() > UNUSED_OFFSETS)
     }
 
+    /// The position that is `count` offsets before `position`, not counting skipped ones, or else 0.
+    pub fn before(&self, mut position: u64, mut count: u64) -> u64 {
+        for (start, end) in self.0.iter().rev().map(|(start, end)| (start.get(), end.get())) {
+            let after_range = position.saturating_sub(end);
+            if start < position && after_range < count {
+                (position, count) = (start, count - after_range);
+            }
+        }
+        position.saturating_sub(count)
+    }
+
+    /// The position that is `count` offsets after `position`, not counting skipped ones.
+    pub fn after(&self, mut position: u64, mut count: u64) -> u64 {
+        for (start, end) in self.0.iter().map(|(start, end)| (start.get(), end.get())) {
+            let before_range = start.saturating_sub(position);
+            if position < end && before_range < count {
+                (position, count) = (end, count - before_range);
+            }
+        }
+        position.saturating_add(count)
+    }
+
     /// The number of offsets from `from` up to `to` that were not skipped.
     pub fn count_between(&self, from: u64, to: u64) -> u64 {
         let overlap =
@@ -68,5 +90,23 @@ mod tests {
             assert_eq!(skipped.lost_range(Offset(position)).is_some(), is_lost, "{position}");
             assert_eq!(skipped.count_between(position, END + 2), remaining, "{position}");
         }
+    }
+
+    #[test]
+    fn relative_positions_do_not_count_skipped_offsets() {
+        let skipped = SkippedOffsets(vec![(Offset(3), Offset(10)), (Offset(12), Offset(20))]);
+        for position in 0..25 {
+            for count in 0..12 {
+                let (before, after) = (skipped.before(position, count), skipped.after(position, count));
+                let available = skipped.count_between(0, position);
+                assert_eq!(
+                    skipped.count_between(before, position),
+                    count.min(available),
+                    "{position} -{count}"
+                );
+                assert_eq!(skipped.count_between(position, after), count, "{position} +{count}");
+            }
+        }
+        assert_eq!([skipped.before(22, 2), skipped.before(22, 3), skipped.after(0, 4)], [20, 11, 11]);
     }
 }

@@ -1,11 +1,13 @@
 //! Merges the batches of the partitions that this node leads, by append time.
 
 use super::{Direction, Extent, Page, Query, Selection, Unavailable};
+use crate::core::skipped_offsets;
 use crate::fetch::range::{RangeReader, Slice};
 use crate::fetch::{Error, Isolation, Reader};
+use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::position::Point;
-use flotilla_types::{Offset, PartitionId, ShardId, TimestampMs};
+use flotilla_types::{Offset, PartitionId, TimestampMs};
 use futures::future::join_all;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -103,8 +105,8 @@ async fn open_range(
     let visible = progress.log_start..crate::fetch::bound(isolation, &progress).max(progress.log_start);
     let after = query.after.map_or(Point::Start, |cursor| cursor.point_in(partition));
     let before = query.before.map_or(Point::End, |cursor| cursor.point_in(partition));
-    let selected = resolve_range(reader, id, &visible, (from, to)).await?;
-    let unread = resolve_range(reader, id, &selected, (after, before)).await?;
+    let selected = resolve_range(reader, &shard, &visible, (from, to)).await?;
+    let unread = resolve_range(reader, &shard, &selected, (after, before)).await?;
     let is_backward = query.direction == Direction::Older;
     // If the index has no time, the partition is read first, which reports any error.
     let time = if unread.is_empty() {
@@ -132,7 +134,7 @@ async fn open_range(
 
 async fn resolve_range(
     reader: &Reader,
-    shard: ShardId,
+    shard: &Shard,
     within: &Range<Offset>,
     (from, to): (Point, Point),
 ) -> Result<Range<Offset>, Error> {
@@ -142,7 +144,7 @@ async fn resolve_range(
 
 async fn resolve(
     reader: &Reader,
-    shard: ShardId,
+    shard: &Shard,
     within: &Range<Offset>,
     point: Point,
 ) -> Result<Offset, Error> {
@@ -151,9 +153,15 @@ async fn resolve(
         Point::Start => within.start,
         Point::End => within.end,
         Point::At(offset) => Offset(offset),
-        Point::AfterStart(count) => Offset(within.start.get().saturating_add(count)),
-        Point::BeforeEnd(count) => Offset(within.end.get().saturating_sub(count)),
-        Point::Time(time) => reader.offset_at(shard, time).await?.map_or(within.end, |(offset, _)| offset),
+        Point::AfterStart(count) => {
+            Offset(skipped_offsets(shard, within.start).after(within.start.get(), count))
+        }
+        Point::BeforeEnd(count) => {
+            Offset(skipped_offsets(shard, within.start).before(within.end.get(), count))
+        }
+        Point::Time(time) => {
+            reader.offset_at(shard.id(), time).await?.map_or(within.end, |(offset, _)| offset)
+        }
     };
     Ok(offset.clamp(within.start, within.end))
 }

@@ -6,6 +6,7 @@ use crate::context::Context;
 use flotilla_raft::Shard;
 use flotilla_types::chunk::Seek;
 use flotilla_types::error::Describe;
+use flotilla_types::skipped::SkippedOffsets;
 use flotilla_types::{Failure, Offset, PartitionId, ShardId, Term, TimestampMs, TopicName};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -44,9 +45,19 @@ pub struct Found {
     pub timestamp: Option<TimestampMs>,
     /// Whose leadership answered.
     pub leader_epoch: Term,
+    /// The ranges that a count of records must omit.
+    #[serde(default, skip_serializing_if = "SkippedOffsets::is_empty")]
+    pub skipped: SkippedOffsets,
     /// Why there is no answer.
     #[serde(with = "crate::forward::failure::optional")]
     pub error: Option<Failure>,
+}
+
+impl Found {
+    pub(crate) fn failed(topic: TopicName, partition: PartitionId, failure: Failure) -> Self {
+        let (offset, timestamp, skipped) = Default::default();
+        Self { topic, partition, offset, timestamp, leader_epoch: Term(0), skipped, error: Some(failure) }
+    }
 }
 
 /// Some questions.
@@ -72,27 +83,20 @@ impl Reader {
     }
 
     async fn find(&self, query: Query, isolation: Isolation) -> Found {
-        let (topic, partition) = (query.topic.clone(), query.partition);
-        let found = self.find_offset(query, isolation).await;
-        let error = found.as_ref().err().map(Describe::describe);
-        let (offset, timestamp, leader_epoch) = found.unwrap_or((None, None, Term(0)));
-        Found { topic, partition, offset, timestamp, leader_epoch, error }
+        let found = self.find_offset(&query, isolation).await;
+        found.unwrap_or_else(|error| Found::failed(query.topic, query.partition, error.describe()))
     }
 
-    async fn find_offset(
-        &self,
-        query: Query,
-        isolation: Isolation,
-    ) -> Result<(Option<Offset>, Option<TimestampMs>, Term), Error> {
+    async fn find_offset(&self, query: &Query, isolation: Isolation) -> Result<Found, Error> {
         let routes = self.routes();
         let located = self.locate_soon(&routes, &query.topic, query.partition, None).await?;
         let (shard, term) = (located.shard, located.leadership.term);
         // Consumers choose their start by the result, so it does not rely on the lease.
         shard.read_barrier().await.map_err(|_| Error::Unconfirmed)?;
         let progress = shard.progress();
-        match query.position {
-            Position::Earliest => Ok((Some(progress.log_start), None, term)),
-            Position::Latest => Ok((Some(crate::fetch::bound(isolation, &progress)), None, term)),
+        let (offset, timestamp) = match query.position {
+            Position::Earliest => (Some(progress.log_start), None),
+            Position::Latest => (Some(crate::fetch::bound(isolation, &progress)), None),
             Position::At(time) => {
                 let found = self.offset_at(shard.id(), time).await?;
                 // The batch may begin before the log does: the first kept record is not earlier than it.
@@ -104,9 +108,18 @@ impl Reader {
                     }
                     seen => seen,
                 };
-                Ok((seen.map(|(offset, _)| offset), seen.map(|(_, time)| time), term))
+                seen.unzip()
             }
-        }
+        };
+        Ok(Found {
+            topic: query.topic.clone(),
+            partition: query.partition,
+            offset,
+            timestamp,
+            leader_epoch: term,
+            skipped: crate::core::skipped_offsets(&shard, progress.log_start),
+            error: None,
+        })
     }
 
     /// The first batch appended at `time` or later: its base offset and time. The store's rows come before

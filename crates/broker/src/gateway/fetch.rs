@@ -11,7 +11,7 @@ use crate::forward::{RequestError, Wire, declare_request};
 use crate::memory::TOTAL_WAIT_MAX;
 use flotilla_filter::Filter;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, NodeId, Term, limits};
+use flotilla_types::{Failure, NodeId, limits};
 use futures::future::{join_all, select_all};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -162,17 +162,7 @@ impl Gateway {
         let key = |index: usize| (request.queries[index].topic.clone(), request.queries[index].partition);
         let missing = |index, failure| {
             let (topic, partition) = key(index);
-            (
-                index,
-                Found {
-                    topic,
-                    partition,
-                    offset: None,
-                    timestamp: None,
-                    leader_epoch: Term(0),
-                    error: Some(failure),
-                },
-            )
+            (index, Found::failed(topic, partition, failure))
         };
         let (parts, leaderless) = self.group_by_leader((0..request.queries.len()).map(key).collect()).await;
         let queries = parts.iter().map(|(node, indexes)| async move {

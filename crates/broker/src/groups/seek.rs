@@ -346,7 +346,11 @@ fn target(
             Ok(if offset > end.log_start { offset } else { start } as i64)
         }
         SeekTo::ShiftBy(by) => match stand.committed {
-            Some(from) => Ok((from as i64).saturating_add(*by)),
+            Some(from) if *by < 0 => {
+                let missing = by.unsigned_abs().saturating_sub(end.skipped.count_between(0, from));
+                Ok((end.skipped.before(from, by.unsigned_abs()) as i64).saturating_sub_unsigned(missing))
+            }
+            Some(from) => Ok(i64::try_from(end.skipped.after(from, by.unsigned_abs())).unwrap_or(i64::MAX)),
             None => Err(Failure::new(
                 Reason::InvalidArgument,
                 "shift_by requires a committed offset, but there is none",

@@ -7,6 +7,7 @@ use crate::core::control::reports::GetReport;
 use crate::groups::ends::Want;
 use crate::routes::TopicRoute;
 use flotilla_types::TimestampMs;
+use flotilla_types::skipped::SkippedOffsets;
 use std::sync::Arc;
 
 /// Topics with the state that their leaders report.
@@ -28,7 +29,7 @@ pub struct TopicState {
 }
 
 /// The offsets of a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetRange {
     /// The first retained offset.
     pub start: u64,
@@ -36,6 +37,8 @@ pub struct OffsetRange {
     pub end: u64,
     /// The first offset that was appended at or after the requested time, or `end` if there is none.
     pub at_time: u64,
+    /// The ranges that a count of records must omit.
+    pub skipped: SkippedOffsets,
 }
 
 impl Monitor {
@@ -69,7 +72,12 @@ impl Monitor {
         let ranges = topic.partitions.iter().map(|placed| {
             let found = ends.get(&placed.shard)?;
             let end = found.high_watermark;
-            Some(OffsetRange { start: found.log_start, end, at_time: found.offset.unwrap_or(end) })
+            Some(OffsetRange {
+                start: found.log_start,
+                end,
+                at_time: found.offset.unwrap_or(end),
+                skipped: found.skipped.clone(),
+            })
         });
         ranges.collect()
     }

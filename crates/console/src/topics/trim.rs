@@ -144,7 +144,7 @@ impl Trim {
             if !self.partitions.is_empty() && !self.partitions.contains(&partition) {
                 continue;
             }
-            let OffsetRange { start, end, at_time } = range.ok_or_else(|| {
+            let OffsetRange { start, end, at_time, skipped } = range.clone().ok_or_else(|| {
                 Error::new(
                     Reason::LeaderNotAvailable,
                     format!("the leader of {topic}/{partition} is unavailable"),
@@ -155,8 +155,8 @@ impl Trim {
                 Point::Start => start,
                 Point::End => end,
                 Point::At(offset) => offset,
-                Point::AfterStart(count) => start.saturating_add(count).min(end),
-                Point::BeforeEnd(count) => end.saturating_sub(count),
+                Point::AfterStart(count) => skipped.after(start, count).min(end),
+                Point::BeforeEnd(count) => skipped.before(end, count),
                 Point::Time(_) => at_time,
             };
             if new_start > start {

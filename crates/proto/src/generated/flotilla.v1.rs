@@ -4193,6 +4193,17 @@ pub mod list_offsets_response {
         pub timestamp_ms: i64,
         #[prost(int64, tag = "6")]
         pub leader_epoch: i64,
+        /// The ranges that a restore or a forced recovery has skipped, in order. They have no records.
+        #[prost(message, repeated, tag = "7")]
+        pub gaps: ::prost::alloc::vec::Vec<Gap>,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Gap {
+        #[prost(int64, tag = "1")]
+        pub start_offset: i64,
+        /// Exclusive.
+        #[prost(int64, tag = "2")]
+        pub end_offset: i64,
     }
 }
 /// Generated client implementations.

@@ -95,6 +95,10 @@ fn offsets_from_wire(wire: v1::ListOffsetsRequest) -> Result<offsets::Request, I
 
 /// An offset of -1 means: nothing was appended at that time or later.
 fn found_to_wire(found: offsets::Found) -> v1::list_offsets_response::Result {
+    let gaps = found.skipped.0.iter().map(|(start, end)| v1::list_offsets_response::Gap {
+        start_offset: start.get() as i64,
+        end_offset: end.get() as i64,
+    });
     v1::list_offsets_response::Result {
         topic: found.topic.as_str().to_owned(),
         partition: found.partition.get() as i32,
@@ -102,5 +106,6 @@ fn found_to_wire(found: offsets::Found) -> v1::list_offsets_response::Result {
         offset: found.offset.map_or(-1, |offset| offset.get() as i64),
         timestamp_ms: found.timestamp.unwrap_or(-1),
         leader_epoch: found.leader_epoch.get() as i64,
+        gaps: gaps.collect(),
     }
 }

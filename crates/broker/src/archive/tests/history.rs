@@ -3,12 +3,14 @@
 use super::restores::{finish, restore};
 use super::site::{SECOND, Site, compacted, orders, tiered, workers};
 use crate::admin::Trim;
-use crate::fetch::first_lost_offset;
-use crate::groups::CommitOffsets;
+use crate::fetch::{Isolation, first_lost_offset, offsets};
+use crate::gateway::{Read, ReadLimits};
+use crate::groups::{CommitOffsets, Seek, SeekTo};
 use crate::queue::JobState;
 use crate::testing::{context, copy_bucket, fetch_request, offset_commit};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{GroupId, Offset, PartitionId};
+use std::time::Duration;
 use tokio::time::sleep;
 
 /// Restores the offsets 0 to 2, and loses 3 to 5.
@@ -80,6 +82,44 @@ async fn a_lost_position_names_no_other_record() {
     let trim = vec![Trim { topic: orders(), partition: PartitionId(0), before: Some(Offset(new[0])) }];
     assert!(broker.trim(&context(), trim).await.unwrap().is_empty());
     assert_eq!(fetch(&site, 3).await, Ok(new));
+}
+
+#[tokio::test(start_paused = true)]
+async fn relative_positions_and_counts_omit_the_skipped_offsets() {
+    let site = restored(TopicSettings::default()).await;
+    let (all, broker) = ([vec![0, 1, 2], site.write(3).await].concat(), site.broker());
+    for (from, first) in [("-2", 4), ("-3", 3), ("-5", 1), ("-9", 0), ("+2", 2), ("+3", 3), ("+4", 4)] {
+        let read = Read {
+            topic: orders(),
+            partition: None,
+            cursor: String::new(),
+            from: from.to_owned(),
+            max_records: 0,
+            max_wait: Duration::ZERO,
+            filter: None,
+            limits: ReadLimits::default(),
+        };
+        let records = broker.read_records(&context(), read).await.unwrap().records;
+        assert_eq!(
+            records.iter().map(|record| record.offset.get()).collect::<Vec<_>>(),
+            all[first..],
+            "{from}"
+        );
+    }
+    // The group has committed offset 1.
+    for (by, expected) in [(4, all[5]), (-3, all[2]), (-9, 0)] {
+        let (group, to) = (GroupId::new("billing").unwrap(), SeekTo::ShiftBy(by));
+        let seek = Seek { group, partitions: vec![("orders".to_owned(), 0)], to, validate_only: false };
+        assert_eq!(broker.seek_group(&context(), seek).await.unwrap().moves[0].to, expected, "by {by}");
+    }
+    // The CLI and the console compute their positions from these ranges.
+    let query =
+        offsets::Query { topic: orders(), partition: PartitionId(0), position: offsets::Position::Latest };
+    let request = offsets::Request { queries: vec![query], isolation: Isolation::ReadCommitted };
+    let found = broker.list_offsets(&context(), request).await.unwrap().remove(0);
+    assert_eq!(found.skipped.count_between(0, found.offset.unwrap().get()), 6);
+    let range = broker.offset_ranges(&context(), &orders(), None).await.unwrap().remove(0).unwrap();
+    assert_eq!(range.skipped, found.skipped);
 }
 
 #[tokio::test(start_paused = true)]
