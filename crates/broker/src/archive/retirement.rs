@@ -100,7 +100,7 @@ impl Archiver {
             directory.set_last_point(None).await?;
             if force {
                 replaced = directory.take_back(&self.as_successor()).await?;
-            } else if let Some(found) = directory.successor().await? {
+            } else if let Some(found) = directory.find_successor().await? {
                 directory.set_last_point(retirement.and_then(|retirement| retirement.last_point)).await?;
                 successor = Some(found.cluster);
             }
@@ -202,11 +202,16 @@ impl Archiver {
     }
 
     pub(super) async fn run_retirement_checks(&self) {
+        let mut checked_at = None;
         loop {
             let is_found = self.core.notices.found_retirement.lock().is_some();
             tokio::time::sleep(if is_found { RECHECK_INTERVAL } else { CHECK_INTERVAL }).await;
-            if let Err(error) = self.check_bucket(is_found).await {
-                tracing::debug!(%error, "cannot check whether another cluster has taken over");
+            let now = self.core.clock.monotonic();
+            // A claim may have been written and deleted while this node was paused, or could not reach the bucket.
+            let has_missed = checked_at.is_none_or(|at| now.since(at) >= 2 * CHECK_INTERVAL);
+            match self.check_bucket(is_found || has_missed).await {
+                Ok(()) => checked_at = Some(now),
+                Err(error) => tracing::debug!(%error, "cannot check whether another cluster has taken over"),
             }
         }
     }
@@ -241,14 +246,17 @@ impl Archiver {
         }
     }
 
-    async fn check_bucket(&self, reads_last_point: bool) -> Result<(), Error> {
+    /// Unless `is_complete`, it reads only one object.
+    async fn check_bucket(&self, is_complete: bool) -> Result<(), Error> {
         let Some(directory) = self.directory() else { return Ok(()) };
         let is_leader = self.core.led(ShardId::CONTROLLER).is_some();
         // The leader must not record a successor that a concurrent `resume` removes.
         let resumes = *self.retirement_turn.lock().await;
-        let successor = directory.successor().await?.map(|successor| successor.cluster);
+        let successor =
+            if is_complete { directory.find_successor().await? } else { directory.successor().await? };
+        let successor = successor.map(|successor| successor.cluster);
         let last_point =
-            if reads_last_point && successor.is_none() { directory.last_point().await? } else { None };
+            if is_complete && successor.is_none() { directory.last_point().await? } else { None };
         let turn = self.retirement_turn.lock().await;
         if *turn != resumes {
             return Ok(());

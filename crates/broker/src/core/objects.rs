@@ -76,6 +76,11 @@ pub(crate) fn parse_chunk_key(key: &str) -> Option<(ShardId, ChunkId)> {
     ))
 }
 
+/// The clusters that have a directory in a bucket.
+pub(crate) async fn clusters_in(bucket: &dyn Bucket) -> Result<Vec<ClusterId>, BucketError> {
+    Ok(bucket.list_directories().await?.iter().filter_map(|name| name.parse().ok().map(ClusterId)).collect())
+}
+
 impl Objects {
     pub fn new(bucket: Arc<dyn Bucket>, cluster: ClusterId) -> Self {
         Self { bucket, cluster, retry_time: Duration::ZERO, downloaded_bytes: Arc::default() }
@@ -89,6 +94,10 @@ impl Objects {
     /// The objects of another cluster in the same bucket.
     pub fn of_cluster(&self, cluster: ClusterId) -> Self {
         Self { cluster, ..self.clone() }
+    }
+
+    pub fn bucket(&self) -> &dyn Bucket {
+        &*self.bucket
     }
 
     /// The URL of the bucket, without the cluster's directory.

@@ -5,7 +5,7 @@ use crate::archive::Error;
 use crate::archive::point::{self, Point};
 use crate::archive::replay::Archive;
 use crate::archive::succession::Directory;
-use crate::core::objects::Objects;
+use crate::core::objects::{Objects, clusters_in};
 use flotilla_store::Bucket;
 use flotilla_types::format::rfc3339;
 use flotilla_types::plural::counted;
@@ -92,13 +92,12 @@ pub(super) async fn with_remedies(objects: &Objects, failed: u64, error: Error) 
 }
 
 /// Returns the cluster's objects, and the numbers of its points. Ignores the directories without points, which standbys and
-/// interrupted restores have. The first request is not repeated, so that a wrong endpoint fails at once.
+/// interrupted restores have, and those of rehearsals. The first request is not repeated, so that a wrong endpoint fails at once.
 pub(super) async fn find_cluster(
     bucket: &Arc<dyn Bucket>,
     wanted: Option<ClusterId>,
 ) -> Result<(Objects, Vec<u64>), Error> {
-    let mut ids: Vec<ClusterId> =
-        bucket.list_directories().await?.iter().filter_map(|name| name.parse().ok().map(ClusterId)).collect();
+    let mut ids = clusters_in(&**bucket).await?;
     ids.sort_by_key(|id| Some(*id) != wanted);
     let (url, mut found, mut choices) = (bucket.url(), Vec::new(), Vec::new());
     for &id in &ids {
@@ -109,8 +108,16 @@ pub(super) async fn find_cluster(
         }
         found.extend((!numbers.is_empty()).then_some((objects, numbers)));
     }
-    if wanted.is_none() && found.len() == 1 {
-        return Ok(found.remove(0));
+    if wanted.is_none() {
+        let mut candidates = Vec::new();
+        for (index, (objects, _)) in found.iter().enumerate() {
+            if found.len() == 1 || !Directory(objects.clone()).is_rehearsal().await? {
+                candidates.push(index);
+            }
+        }
+        if let [only] = candidates[..] {
+            return Ok(found.remove(only));
+        }
     }
     for (objects, numbers) in &found {
         let newest = Point::load(objects, numbers[numbers.len() - 1]).await;

@@ -1,9 +1,10 @@
 //! Retirement, and the takeover by another cluster.
 
+use super::restores::{finish, restore};
 use super::site::{SECOND, Site, keyed, orders, workers};
 use crate::admin::Trim;
-use crate::archive::restore::cluster::RestoreCluster;
-use crate::archive::succession::{Directory, Successor};
+use crate::archive::restore::cluster::{RestoreCluster, plan};
+use crate::archive::succession::{CHECK_INTERVAL, Directory, Successor};
 use crate::archive::{Failover, setting};
 use crate::gateway::{Read, ReadLimits, ReadPage};
 use crate::groups::CommitOffsets;
@@ -182,6 +183,70 @@ async fn a_cluster_with_a_successor_acknowledges_nothing_until_it_is_forced_to_r
         let fence = Directory::new(&bucket, successor(8).cluster).successor().await.unwrap();
         assert_eq!(fence.map(|of| of.cluster), Some(site.broker().cluster()), "the successor retires");
         site.flush().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_claim_still_keeps_a_returning_cluster_read_only() {
+    for (deleted, was_down) in [("/successor", true), ("/", true), ("/successor", false)] {
+        let mut site = Site::start_with(3, TopicSettings::default(), |_| {}).await;
+        site.flush().await;
+        let (directory, bucket) = (directory(&site), site.bucket.clone());
+        let prefix = format!("{}{deleted}", site.broker().cluster());
+        let nodes = if was_down { site.cluster.ids() } else { Vec::new() };
+        nodes.iter().for_each(|node| site.cluster.kill(*node));
+        site.fail(Some(Cause::Unavailable("cut off".to_owned())));
+        sleep(20 * SECOND).await;
+        site.fail(None);
+        directory.claim(&successor(8)).await.unwrap();
+        bucket.with_objects(|objects| objects.retain(|key, _| !key.starts_with(&prefix)));
+        assert_eq!(directory.successor().await, Ok(None));
+        for node in nodes {
+            site.cluster.restart(node, LevelRange::SUPPORTED).await;
+            assert!(site.cluster.broker(node).routes().retirement.is_some(), "before its partitions start");
+        }
+        if !was_down {
+            sleep(CHECK_INTERVAL + SECOND).await;
+        }
+        for _ in 0..10 {
+            let failure = site.produce(keyed(0, None)).await.unwrap_err();
+            assert!(failure.message.contains("the cluster is retired"), "{prefix}: {failure:?}");
+            sleep(3 * SECOND).await;
+        }
+        let error = site.broker().resume_cluster(&context(), false).await.unwrap_err();
+        assert!(error.to_string().contains("has taken over"), "{error}");
+
+        site.broker().resume_cluster(&context(), true).await.unwrap();
+        let replaced = Directory(directory.0.of_cluster(successor(8).cluster));
+        assert_eq!(replaced.successor().await.unwrap().map(|of| of.cluster), Some(site.broker().cluster()));
+        site.cluster.restart(NodeId(1), LevelRange::SUPPORTED).await;
+        sleep(20 * SECOND).await;
+        assert_eq!((site.write(1).await, directory.find_successor().await), (vec![0], Ok(None)));
+        site.lose();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rehearsal_is_not_offered_as_a_source() {
+    // The source continues after a rehearsal, and not after a disaster.
+    for is_rehearsal in [true, false] {
+        let site = Site::start_with(1, TopicSettings::default(), |_| {}).await;
+        site.flush().await;
+        let (source, bucket) = (site.broker().cluster(), site.bucket.clone());
+        let copy = restore(bucket.clone(), source.0.as_u128()).await;
+        finish(&copy, None).await;
+        let restored = directory(&copy);
+        let (first, last) = if is_rehearsal { (copy, site) } else { (site, copy) };
+        first.flush().await;
+        first.lose();
+        sleep(60 * SECOND).await;
+        last.flush().await;
+        last.lose();
+        assert_eq!(restored.is_rehearsal().await, Ok(is_rehearsal));
+        match plan(Arc::new(bucket), RestoreCluster::default()).await {
+            Ok(plan) => assert_eq!((plan.source, is_rehearsal), (source, true)),
+            Err(error) => assert!(!is_rehearsal && error.to_string().contains("pass --cluster"), "{error}"),
+        }
     }
 }
 

@@ -132,7 +132,11 @@ impl Takeover<'_> {
     /// Returns the successor of `from`, which is `own` with a new id unless another node was first.
     async fn claim(&self, from: ClusterId, own: Successor) -> Result<Successor, Error> {
         let directory = self.directory(from);
-        let successor = if let Some(successor) = directory.successor().await.map_err(failed)? {
+        let successor = if let Some(successor) = directory.find_successor().await.map_err(failed)? {
+            // The command may have been interrupted before it wrote the copy.
+            if self.is_own_site(&successor) {
+                directory.copy_claim(&successor).await.map_err(failed)?;
+            }
             successor
         } else {
             if !self.options.unplanned && directory.last_point().await.map_err(failed)?.is_none() {
@@ -147,10 +151,9 @@ impl Takeover<'_> {
                 .and_then(|plan| plan.check_losses())
                 .map_err(failed)?;
             let cluster = select_id(self.configured, from, &self.source.buckets()).await?;
-            let claimed = directory.claim(&Successor { cluster, ..own }).await.map_err(failed)?;
-            owner::hand_over_claim(&self.source.url, from);
-            claimed
+            directory.claim(&Successor { cluster, ..own }).await.map_err(failed)?
         };
+        owner::hand_over_claim(&self.source.url, from, successor.cluster);
         if self.is_own_site(&successor) {
             return Ok(successor);
         }

@@ -16,7 +16,8 @@ pub(super) struct Lineage {
 impl Lineage {
     pub async fn of(bucket: &Arc<dyn Bucket>, first: ClusterId) -> Result<Self, Error> {
         let mut lineage = Self { first, successors: Vec::new() };
-        while let Some(next) = Directory::new(bucket, lineage.current()).successor().await.map_err(failed)?
+        while let Some(next) =
+            Directory::new(bucket, lineage.current()).find_successor().await.map_err(failed)?
             && lineage.clusters().all(|cluster| cluster != next.cluster)
         {
             lineage.successors.push(next);
@@ -24,7 +25,8 @@ impl Lineage {
         Ok(lineage)
     }
 
-    /// The lineage of `known` if that has run with this bucket. Otherwise the only one, or the only one that `is_preferred`.
+    /// The lineage of `known` if that has run with this bucket. Otherwise the only one besides rehearsals, or the only
+    /// one that `is_preferred`.
     pub async fn find(
         bucket: &Arc<dyn Bucket>,
         known: Option<ClusterId>,
@@ -32,7 +34,11 @@ impl Lineage {
     ) -> Result<Self, Error> {
         let mut all = Vec::new();
         for cluster in Directory::list(bucket).await.map_err(failed)? {
-            all.push(Self::of(bucket, cluster).await?);
+            if Some(cluster) == known
+                || !Directory::new(bucket, cluster).is_rehearsal().await.map_err(failed)?
+            {
+                all.push(Self::of(bucket, cluster).await?);
+            }
         }
         let replacements: Vec<ClusterId> = all.iter().flat_map(|of| of.clusters().skip(1)).collect();
         all.retain(|lineage| !replacements.contains(&lineage.first));

@@ -16,10 +16,12 @@ pub(super) fn hand_over(config: &Config, cluster: ClusterId) {
     }
 }
 
-/// The object that a failover has written in the source's directory.
-pub(super) fn hand_over_claim(url: &str, source: ClusterId) {
-    if let Some(directory) = directory_of(url).map(|root| root.join(source.to_string())) {
+/// The objects that a failover has written in the source's archive.
+pub(super) fn hand_over_claim(url: &str, source: ClusterId, successor: ClusterId) {
+    if let Some(root) = directory_of(url) {
+        let directory = root.join(source.to_string());
         hand_over_tree(&directory.join(SUCCESSOR), &directory);
+        hand_over_tree(&root.join(successor.to_string()), &root);
     }
 }
 
