@@ -255,22 +255,22 @@ impl Member {
     fn check_oldest(&mut self) -> Option<Monotonic> {
         let now = self.now();
         let (partition, offset, mut since) = self.ledger.oldest(now).filter(|_| self.closing.is_none())?;
-        let progress_at = self.ledger.progress_at().max(since);
-        if now.since(progress_at) >= self.ack_timeout {
+        let (progress_at, timeout) = (self.ledger.progress_at().max(since), self.ledger.progress_timeout());
+        if now.since(progress_at) >= timeout {
             let message = format!(
                 "offset {offset} is not acknowledged, and no other record was for {}; acknowledge every record, or raise \
                  ack_timeout",
-                duration::format(self.ack_timeout)
+                duration::format(timeout)
             );
             self.close(Some(feed::about(&partition, Failure::new(Reason::RequestTimedOut, message))));
             return None;
         }
         since = since.max(self.redelivered_at);
         if now.since(since) >= self.ack_timeout {
-            self.ledger.mark_overdue(self.ack_timeout, now);
+            self.ledger.mark_overdue(now);
             (since, self.redelivered_at) = (now, now);
         }
-        Some(since.min(progress_at).plus(self.ack_timeout))
+        Some(since.plus(self.ack_timeout).min(progress_at.plus(timeout)))
     }
 
     /// Ends the member at once if another stream has joined with its ID. Rejoining would fence that one in turn.

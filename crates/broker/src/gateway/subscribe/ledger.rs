@@ -3,10 +3,11 @@
 //! A partition's offset is committed up to its first unacknowledged record. A revoked partition is released when all
 //! its records are acknowledged and committed, or at a deadline.
 //!
-//! Overdue records are read again and delivered with their first ID, so either delivery can be acknowledged.
+//! Overdue records are read again and delivered with their first ID, so either delivery can be acknowledged. A slow
+//! record looks like a lost one, and each copy of it can occupy a worker, so its timeout grows with each copy.
 
 use super::window::{MIN_RECORDS, Window};
-use super::{DEFAULT_UNACKNOWLEDGED, Subscribe, Update};
+use super::{ACK_TIMEOUT_MAX, DEFAULT_UNACKNOWLEDGED, Subscribe, Update};
 use crate::gateway::Partition;
 use crate::gateway::feed::{Feed, Position, ReadLimits, Taken, about};
 use crate::groups::{Assigned, OffsetCommit};
@@ -21,6 +22,16 @@ use std::time::Duration;
 const FIRST_IDS: Range<u64> = 1 << 32..1 << 52;
 /// HTTP/2's initial window. A larger response may wait at the node until the caller has processed the previous one.
 const CLIENT_BUFFER_BYTES: usize = 64 << 10;
+/// The factor by which each redelivery extends a record's timeout.
+const TIMEOUT_GROWTH: u32 = 8;
+
+/// An unacknowledged record.
+struct Outstanding {
+    partition: Partition,
+    /// The time of its last delivery.
+    delivered_at: Monotonic,
+    timeout: Duration,
+}
 
 struct Owned {
     topic_id: TopicId,
@@ -56,8 +67,9 @@ pub(crate) struct Ledger {
     owned: BTreeMap<Partition, Owned>,
     /// If false, no partition is revoked.
     is_revoking: bool,
-    /// The partition and the delivery time of each unacknowledged record, by ID.
-    outstanding: BTreeMap<u64, (Partition, Monotonic)>,
+    /// By ID.
+    outstanding: BTreeMap<u64, Outstanding>,
+    ack_timeout: Duration,
     /// The first of them, and since when it has been.
     oldest: Option<(u64, Monotonic)>,
     /// The last acknowledgement, or the delivery that followed a time without unacknowledged records.
@@ -91,6 +103,7 @@ impl Ledger {
             owned: BTreeMap::new(),
             is_revoking: false,
             outstanding: BTreeMap::new(),
+            ack_timeout,
             oldest: None,
             progress_at: Monotonic(Duration::ZERO),
             highest_acknowledged: last_id,
@@ -229,7 +242,7 @@ impl Ledger {
     /// The unacknowledged record that was delivered first, and since when it has been. The time before that does not count,
     /// because the caller may work in order.
     pub fn oldest(&mut self, now: Monotonic) -> Option<(Partition, Offset, Monotonic)> {
-        let (id, (partition, _)) = self.outstanding.first_key_value()?;
+        let (id, Outstanding { partition, .. }) = self.outstanding.first_key_value()?;
         self.oldest.take_if(|(earlier, _)| earlier != id);
         let since = self.oldest.get_or_insert((*id, now)).1;
         Some((partition.clone(), *self.owned.get(partition)?.unacknowledged.get(id)?, since))
@@ -240,10 +253,20 @@ impl Ledger {
         self.progress_at
     }
 
-    /// Schedules the redelivery of the records that the caller has passed over, and has had for `timeout`.
-    pub fn mark_overdue(&mut self, timeout: Duration, now: Monotonic) {
+    /// How long the caller may acknowledge nothing. It is longer while all of its workers may hold copies of the oldest record.
+    pub fn progress_timeout(&self) -> Duration {
+        self.outstanding.first_key_value().map_or(self.ack_timeout, |(_, oldest)| oldest.timeout)
+    }
+
+    /// Schedules the redelivery of the records that the caller has passed over, and has had for their timeout. A caller that
+    /// has acknowledged nothing recently has no capacity for them.
+    pub fn mark_overdue(&mut self, now: Monotonic) {
+        if now.since(self.progress_at) >= self.ack_timeout {
+            return;
+        }
         let passed = self.outstanding.range(..self.highest_acknowledged);
-        self.overdue.extend(passed.filter(|(_, (_, at))| now.since(*at) >= timeout).map(|(id, _)| *id));
+        let overdue = passed.filter(|(_, record)| now.since(record.delivered_at) >= record.timeout);
+        self.overdue.extend(overdue.map(|(id, _)| *id));
     }
 
     /// The ID of the next overdue record, and the feed that has yet to read it.
@@ -252,7 +275,7 @@ impl Ledger {
         self.rereading.take_if(|(id, _)| !self.outstanding.contains_key(id));
         while self.rereading.is_none() {
             let id = self.overdue.pop_first()?;
-            let Some((partition, _)) = self.outstanding.get(&id) else { continue };
+            let Some(Outstanding { partition, .. }) = self.outstanding.get(&id) else { continue };
             let (owned, mut feed) = (&self.owned[partition], Feed::new(None, self.limits));
             feed.insert(partition.clone(), owned.topic_id, Position::at(owned.unacknowledged[&id], None));
             self.rereading = Some((id, feed));
@@ -263,7 +286,9 @@ impl Ledger {
     /// Takes the overdue record that was read. Fails if it no longer exists, because nothing else would end the wait for it.
     fn take_overdue(&mut self, now: Monotonic) -> Result<Option<Update>, Failure> {
         let Some((id, mut feed)) = self.rereading.take_if(|(_, feed)| is_read(feed)) else { return Ok(None) };
-        let Some((partition, delivered_at)) = self.outstanding.get_mut(&id) else { return Ok(None) };
+        let Some(Outstanding { partition, delivered_at, timeout }) = self.outstanding.get_mut(&id) else {
+            return Ok(None);
+        };
         let (mut taken, offset) = (Taken::default(), self.owned[partition].unacknowledged[&id]);
         feed.take(&mut taken, 1)?;
         let Some((topic, record)) = taken.records.pop().filter(|(_, record)| record.offset == offset) else {
@@ -271,7 +296,7 @@ impl Ledger {
                 format!("offset {offset} is not acknowledged, and was deleted; acknowledge every record");
             return Err(about(partition, Failure::new(Reason::RequestTimedOut, message)));
         };
-        *delivered_at = now;
+        (*delivered_at, *timeout) = (now, (*timeout * TIMEOUT_GROWTH).min(ACK_TIMEOUT_MAX));
         Ok(Some(Update { records: vec![(id, topic, record)], ..Update::default() }))
     }
 
@@ -305,7 +330,10 @@ impl Ledger {
             let partition = (topic.clone(), record.partition);
             let owned = self.owned.get_mut(&partition).expect("the feed has only owned partitions");
             owned.unacknowledged.insert(self.last_id, record.offset);
-            self.outstanding.insert(self.last_id, (partition, now));
+            self.outstanding.insert(
+                self.last_id,
+                Outstanding { partition, delivered_at: now, timeout: self.ack_timeout },
+            );
             update.records.push((self.last_id, topic, record));
         }
         Ok(update)
@@ -318,7 +346,9 @@ impl Ledger {
                 format!("ack_ids contains {id}, which no stream has delivered; send the ack_id of a record");
             return Err(Failure::new(Reason::InvalidArgument, message).with("field", "ack_ids"));
         }
-        let Some((partition, delivered_at)) = self.outstanding.remove(&id) else { return Ok(()) };
+        let Some(Outstanding { partition, delivered_at, .. }) = self.outstanding.remove(&id) else {
+            return Ok(());
+        };
         (self.progress_at, self.highest_acknowledged) = (now, self.highest_acknowledged.max(id));
         if let Some(owned) = self.owned.get_mut(&partition) {
             owned.unacknowledged.remove(&id);

@@ -5,6 +5,7 @@ use crate::groups::{FetchOffsets, Heartbeat, Seek, SeekTo, Subscription};
 use crate::testing::group_heartbeat;
 use futures::StreamExt;
 use futures::channel::mpsc;
+use std::collections::VecDeque;
 
 /// Long enough for a rebalance or an election.
 const QUIET: Duration = Duration::from_secs(20);
@@ -268,6 +269,52 @@ async fn missing_acknowledgements_are_explained_and_their_records_delivered_agai
     assert!(repeated.iter().all(|((_, number), round)| *round >= number + 9), "too early: {repeated:?}");
     assert!(explained.contains("has not acknowledged offset 3"), "{explained}");
     assert_eq!((caller.drain().await.unwrap().1, committed(broker).await), (vec![], vec![40]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn copies_of_a_slow_record_do_not_fail_the_stream_of_a_pool() {
+    // The workers, the seconds that record 0 takes, its expected deliveries, and whether the stream survives.
+    for (workers, slow, deliveries, survives) in
+        [(2, 16_u32, 2, true), (3, 80, 3, true), (8, 80, 3, true), (2, 80, 2, false)]
+    {
+        let cluster = start(1).await;
+        let broker = cluster.broker(NodeId(1));
+        let ack_timeout = Some(Duration::from_secs(2));
+        let mut caller = subscribe(broker, Subscribe { ack_timeout, ..request() }).await.unwrap();
+        let (mut waiting, mut running) = (VecDeque::new(), Vec::<(flotilla_types::Monotonic, u64)>::new());
+        let (mut copies, mut failure) = (0, None);
+        for next in 0..2 * (slow + 10) {
+            send_numbers(broker, next..next + 1, 1).await;
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            while let Ok(update) = caller.updates.try_recv() {
+                match update {
+                    Ok(update) => waiting.extend(update.records.iter().map(|(id, _, of)| (*id, number(of)))),
+                    Err(error) => failure = Some(error.reason),
+                }
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            if failure.is_some() {
+                break;
+            }
+            let now = broker.core.clock.monotonic();
+            for (_, id) in running.extract_if(.., |(end, _)| *end <= now) {
+                caller.ack(&[id]);
+            }
+            while running.len() < workers
+                && let Some((id, record)) = waiting.pop_front()
+            {
+                if record == 0 {
+                    copies += 1;
+                    running.push((now.plus(Duration::from_secs(slow.into())), id));
+                } else {
+                    caller.ack(&[id]);
+                }
+            }
+        }
+        let expected = (deliveries, (!survives).then_some(Reason::RequestTimedOut));
+        assert_eq!((copies, failure), expected, "{workers} workers, {slow} s");
+        assert_eq!(committed(broker).await.first().is_some_and(|offset| *offset > 0), survives);
+    }
 }
 
 #[tokio::test(start_paused = true)]
