@@ -29,6 +29,7 @@ mod permit;
 pub(crate) mod pool;
 pub(crate) mod queue_groups;
 mod quota;
+mod refusals;
 mod registration;
 pub(crate) mod reserve;
 mod routing;

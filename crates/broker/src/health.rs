@@ -20,6 +20,7 @@ mod nodes;
 mod queues;
 mod racks;
 mod redundancy;
+mod refusals;
 mod restart;
 mod retention;
 mod retirement;
@@ -65,7 +66,7 @@ pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `raft_backlog`,
     /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`,
     /// `retention`, `redundancy`, `limits`, `links`, `backlog`, `archive`, `commits`, `fsync_latency`, `schedules`,
-    /// `racks`, `restart`.
+    /// `racks`, `restart`, `refusals`.
     /// An isolated node adds `isolation`, and a retired cluster `retirement`.
     pub name: &'static str,
     /// General advice for a failure. The detail may add specific steps. Commands are in backticks.
@@ -78,7 +79,8 @@ pub struct Check {
     pub partitions: Vec<(TopicName, PartitionId)>,
     /// For `access`, the nodes that accept anonymous clients. For `quarantine`, the quarantined nodes.
     pub nodes: Vec<NodeId>,
-    /// Whether it concerns the groups, schedules or restored topics of applications. Maintenance does not wait for those.
+    /// Whether it concerns the groups, schedules, restored topics or connections of applications. Maintenance does not wait
+    /// for those.
     pub is_of_applications: bool,
 }
 
@@ -180,7 +182,7 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         Ok(layout) => run(layout),
         Err(error) => check(kind, Status::Degraded, error.to_string()),
     };
-    let advertised = routes.nodes.iter().map(|(id, node)| (*id, node.client.as_str()));
+    let advertised = routes.nodes.iter().map(|(id, node)| (*id, node.client.as_str(), node.peer.as_str()));
     let members: Vec<NodeId> = routes.nodes.keys().copied().collect();
     let mut checks = match isolation::check_isolation(admin.info.id, &voters, inputs) {
         Some(isolation) => {
@@ -226,6 +228,7 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         schedules::check_schedules(admin, routes).of_applications(),
         with_layout(racks::RACKS, &|layout| racks::check_racks(admin, layout)),
         partial(restart::check_restart(reports)),
+        partial(refusals::check_refusals(reports)).of_applications(),
     ]);
     checks.extend(routes.retirement.map(retirement::check_retirement));
     Health::of(checks)
@@ -580,6 +583,7 @@ mod tests {
             stalled_shards: BTreeSet::new(),
             sync_latency_ms: None,
             restart_error: None,
+            refusals: BTreeMap::new(),
         };
         BTreeMap::from([(report.node, report)])
     }
@@ -646,7 +650,8 @@ mod tests {
         let security = Some("authentication is off; TLS is off".to_owned());
         mixed.insert(NodeId(1), NodeReport { node: NodeId(1), security, ..reports[&NodeId(2)].clone() });
         let advertised = |all: &[&str]| {
-            addresses::check_addresses((1..).map(NodeId).zip(all.iter().copied()), &BTreeMap::new(), &reports)
+            let nodes = (1..).map(NodeId).zip(all).map(|(node, client)| (node, *client, ""));
+            addresses::check_addresses(nodes, &BTreeMap::new(), &reports)
         };
         for (check, status, expected) in [
             (

@@ -1,6 +1,7 @@
 //! Conditions that the shards and the background tasks of this node report to its components.
 
 use super::damage::{ChunkNotices, DamagedEntries};
+use super::refusals::RecentRefusals;
 use crate::telemetry::events::Events;
 use flotilla_machine::queue::Resolved;
 use flotilla_raft::BrokenCause;
@@ -70,6 +71,8 @@ pub(crate) struct Notices {
     pub shared_settings: Mutex<Option<(BTreeMap<String, String>, Monotonic)>>,
     /// Why the advertised client address does not lead to this node. Written by the server.
     pub address_error: Mutex<Option<String>>,
+    /// Written by the server.
+    pub refusals: Mutex<RecentRefusals>,
     /// Written by each round of retention.
     pub unconfirmed_retention: Mutex<Option<Unconfirmed>>,
     /// The limits that were nearly reached at the last measurement.

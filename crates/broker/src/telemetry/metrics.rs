@@ -434,7 +434,17 @@ impl Metrics {
     /// Registers all metrics with their help texts.
     pub fn register(&self, registry: &mut Registry) {
         // A counter must be exported as 0 first, or its first increase has no rate.
-        for bound in ["node_bytes", "shard_bytes", "shard_batches", "shard_age", "commit_time", "pool"] {
+        for bound in [
+            "node_bytes",
+            "shard_bytes",
+            "shard_batches",
+            "shard_age",
+            "commit_time",
+            "pool",
+            "read_bytes",
+            "slow_reader",
+            "max_backlog",
+        ] {
             drop(self.shed.get_or_create(&BoundLabel { bound }));
         }
         for used in Used::ALL {

@@ -113,6 +113,11 @@ impl Broker {
         *self.core.notices.address_error.lock() = error;
     }
 
+    /// Adds refused connections and requests, by cause, to the `refusals` health check.
+    pub fn add_refusals(&self, counts: BTreeMap<String, u64>) {
+        self.core.notices.refusals.lock().add(counts, self.core.clock.monotonic());
+    }
+
     /// Describes the unavailable coordinators, based on this node's state alone. `None` if all are available.
     pub fn coordinator_error(&self) -> Option<String> {
         health::groups_away(&self.core)

@@ -142,6 +142,9 @@ pub(crate) struct NodeReport {
     /// Why it could not start with its current files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restart_error: Option<String>,
+    /// The number of connections and requests that its limits have recently refused, by cause.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub refusals: BTreeMap<String, u64>,
 }
 
 impl NodeReport {
@@ -217,6 +220,7 @@ impl Core {
             past_retention: past_retention.collect(),
             unconfirmed_retention: self.notices.unconfirmed_retention.lock().clone(),
             restart_error: self.notices.restart_error.lock().clone(),
+            refusals: self.notices.refusals.lock().counts(self.clock.monotonic()),
             node: self.info.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             is_unoptimized: !flotilla_types::IS_OPTIMIZED,
