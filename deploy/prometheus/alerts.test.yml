@@ -451,6 +451,22 @@ tests:
       - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 5m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 55m, exp_samples: [] }
 
+  - name: a port that refuses connections once
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_server_connections_refused_total{node="1",listener="web"}', values: '0x5 10x30' }
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: FlotillaConnectionsRefused
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "1", listener: web }
+            exp_annotations:
+              summary: "A port has refused connections at its limit."
+              runbook: docs/operating/alerts.md#flotillaconnectionsrefused
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 4m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing", alertname!="FlotillaAbsent"})', eval_time: 15m, exp_samples: [] }
+
   - name: a node that drops log lines once
     interval: 1m
     input_series:

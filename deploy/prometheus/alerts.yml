@@ -691,6 +691,20 @@ groups:
           summary: "A limit is used by 80 % or more."
           runbook: docs/operating/alerts.md#flotillalimitnearlyreached
 
+      # Clients get `OVERLOADED`, status 503 or `RequestThrottled`. Kafka's connections are closed. The label `listener` names the port.
+      #
+      # 1. Find the setting in the `refusals` check of `flotilla cluster health`, or in the node's log.
+      # 2. Raise it and restart the node, or spread the clients over more nodes. If its value is lower than configured, raise the
+      #    [limit on open files](docs/operating/configuration.md#process-limits).
+      - alert: FlotillaConnectionsRefused
+        expr: 'increase(flotilla_server_connections_refused_total[5m]) > 0'
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A port has refused connections at its limit."
+          runbook: docs/operating/alerts.md#flotillaconnectionsrefused
+
       # Both have [handed their leaderships over](docs/operating/failures.md#network-partitions), so requests are served. The other nodes
       # carry more load, and the failure of one of them can make partitions unavailable.
       #

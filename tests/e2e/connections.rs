@@ -12,6 +12,17 @@ const TOPIC: &str = "orders";
 /// What HTTP/2 begins with, and empty settings.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
+/// Discards what the node has sent.
+fn is_open(connection: &TcpStream) -> bool {
+    loop {
+        match connection.try_read(&mut [0; 256]) {
+            Ok(0) => return false,
+            Ok(_) => {}
+            Err(error) => return error.kind() == std::io::ErrorKind::WouldBlock,
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: scripts/soak"]
 async fn ten_thousand_idle_connections_are_capped_and_others_are_served() {
@@ -36,13 +47,19 @@ async fn ten_thousand_idle_connections_are_capped_and_others_are_served() {
         connection.write_all(PREFACE).await.ok();
         idle.push(connection);
     }
-    // Those that were taken have been greeted; the others are at their end.
-    let mut open = 0;
+    // Those that were taken have been greeted. The others are closed, although some are greeted first to get their error.
     for connection in &mut idle {
         let mut byte = [0];
-        let greeted = tokio::time::timeout(Duration::from_secs(120), connection.read(&mut byte)).await;
-        open += usize::from(matches!(greeted, Ok(Ok(1))));
+        drop(tokio::time::timeout(Duration::from_secs(120), connection.read(&mut byte)).await);
     }
+    for _ in 0..1200 {
+        idle.retain(is_open);
+        if idle.len() <= CAP {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let open = idle.len();
     let grown = cluster.nodes[0].resident_bytes().saturating_sub(before);
     println!("figure: {open} of {ASKED} idle connections held, for {} MiB", grown >> 20);
     assert!(open <= CAP, "{open} connections are open, the limit is {CAP}");

@@ -22,7 +22,7 @@ HEADERS = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": "Amazon
 SETTINGS = f"""
     [limits]
     memory_bytes = {MEMORY_BYTES}
-    web_connections = 2048
+    web_connections = 4096
     [broker]
     balance_moves = 0
     [broker.balancer]

@@ -187,16 +187,16 @@ pub struct Kafka {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// Maximum number of open connections; further ones are closed as soon as they are accepted. Lowered at startup if
-    /// the limit on open files requires it.
+    /// Maximum number of open connections; further ones get `OVERLOADED`. Lowered at startup if the limit on open files
+    /// requires it.
     #[setting(default = 4096)]
     pub connections: u32,
     /// Maximum number of unauthenticated connections from one address (see `[auth]`), so that one host cannot use up all
     /// connections. Many clients may share an address. 0 means the same as `connections`.
     #[setting(default = 0)]
     pub connections_per_address: u32,
-    /// Maximum number of connections to listen.web. If open files are limited, it is lowered in proportion to
-    /// `connections`.
+    /// Maximum number of connections to listen.web; further ones get status 503. Waiting long polls may use seven
+    /// eighths of them. If open files are limited, it is lowered in proportion to `connections`.
     #[setting(default = 512)]
     pub web_connections: u32,
     /// Maximum number of connections to listen.kafka. It is lowered in the same way as web_connections.

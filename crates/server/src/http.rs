@@ -106,6 +106,7 @@ pub async fn serve(
     let settings = Settings {
         name: "http",
         connections,
+        setting: "",
         // Idle connections must not lock out a liveness probe.
         overflow: Overflow::CloseOldest,
         connections_per_address: 0,

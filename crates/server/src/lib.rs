@@ -37,6 +37,7 @@ pub mod node;
 mod output;
 pub mod peer;
 pub mod permissions;
+mod refusals;
 pub mod reload;
 mod resources;
 pub mod shutdown;

@@ -1,7 +1,7 @@
 //! The accept loop of every port: connection limits, the TLS handshake and draining.
 //!
 //! A connection is counted before anything is read from it, and must complete its handshake in time. A [`Protocol`] then
-//! serves it. The listener does not depend on any protocol.
+//! serves it, or sends it an error if it exceeds a limit. The listener does not depend on any protocol.
 
 mod client;
 mod connection;
@@ -12,7 +12,7 @@ mod unauthenticated;
 
 pub use client::{Certificate, Client};
 pub use protocol::{Connection, Protocol};
-pub use settings::{OnClosed, Overflow, Settings};
+pub use settings::{CONNECTIONS_PER_REFUSAL, OnClosed, Overflow, REFUSALS_MAX, Settings};
 
 use crate::metrics::Metrics;
 use crate::shutdown::{Phase, Phases};
@@ -49,6 +49,7 @@ pub async fn serve(
     metrics.listens(&label);
     let handler = Arc::new(Handler { protocol, settings, phases, metrics, clock });
     let (mut tasks, mut oldest_first) = (JoinSet::new(), VecDeque::new());
+    let mut refusals = JoinSet::new();
     let stop = handler.phases.reached(Phase::Closing);
     tokio::pin!(stop);
     let mut next_socket = 0;
@@ -69,19 +70,26 @@ pub async fn serve(
             }
         };
         let permit = Arc::clone(&permits).try_acquire_owned().ok();
+        let limited_address = permit.is_some().then(|| remote.ip());
         let Some((permit, unauthenticated)) = permit.zip(address_limit.acquire(remote.ip())) else {
-            handler.metrics.connections_refused.get_or_create(&label).inc();
-            tracing::debug!(listener = name, %remote, "refused: too many connections");
+            let failure = handler.record_refusal(limited_address);
+            while refusals.try_join_next().is_some() {}
+            if refusals.len() < handler.settings.refusals_max() {
+                refusals.spawn(Arc::clone(&handler).refuse(stream, socket, failure));
+                // In a burst, earlier refusals must get the time to finish.
+                tokio::task::yield_now().await;
+            }
             continue;
         };
         handler.metrics.connections_accepted.get_or_create(&label).inc();
         let task = tasks.spawn(Arc::clone(&handler).handle(stream, remote, socket, permit, unauthenticated));
         if evicts {
-            evict_oldest(&mut oldest_first, limit);
+            evict_oldest(&mut oldest_first, limit, name);
             oldest_first.push_back(task);
         }
     }
     drop(sockets);
+    refusals.shutdown().await;
     drain(tasks, &handler.settings).await;
 }
 
@@ -99,11 +107,12 @@ async fn accept(sockets: &[TcpListener], first: usize) -> (usize, std::io::Resul
 }
 
 /// Closes the oldest connection if `limit` connections are open.
-fn evict_oldest(oldest_first: &mut VecDeque<AbortHandle>, limit: usize) {
+fn evict_oldest(oldest_first: &mut VecDeque<AbortHandle>, limit: usize, listener: &str) {
     oldest_first.retain(|task| !task.is_finished());
     if oldest_first.len() >= limit
         && let Some(oldest) = oldest_first.pop_front()
     {
+        tracing::warn!(listener, limit, "closed the oldest connection, because the port is at its limit");
         oldest.abort();
     }
 }

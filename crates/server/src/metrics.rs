@@ -5,6 +5,7 @@ mod process;
 pub use process::Process;
 pub(crate) use process::size as proc_size;
 
+use crate::refusals::Refusals;
 use flotilla_broker::telemetry::exemplar::Seconds;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -81,13 +82,17 @@ pub struct LinkLabels {
 
 /// All of this crate's metrics. Cloning shares them.
 #[derive(Clone, Debug, Default)]
-pub struct Metrics(Arc<Inner>);
+pub struct Metrics {
+    inner: Arc<Inner>,
+    /// Counted for the health check, which needs their causes.
+    pub(crate) refusals: Refusals,
+}
 
 impl std::ops::Deref for Metrics {
     type Target = Inner;
 
     fn deref(&self) -> &Inner {
-        &self.0
+        &self.inner
     }
 }
 
@@ -101,7 +106,7 @@ flotilla_types::metrics! {
     connections_accepted: Family<ListenerLabel, Counter> =
         register("flotilla_server_connections_accepted", "Connections accepted since start");
     connections_refused: Family<ListenerLabel, Counter> =
-        register("flotilla_server_connections_refused", "Connections closed at once because of `limits.connections`, `limits.kafka_connections`, `limits.web_connections` or `limits.connections_per_address`");
+        register("flotilla_server_connections_refused", "Connections refused because of `limits.connections`, `limits.kafka_connections`, `limits.web_connections`, `limits.connections_per_address` or `peer.connections`. Includes refused long polls of the web port");
     connection_limit: Family<ListenerLabel, Gauge> =
         register("flotilla_server_connection_limit", "Maximum number of connections, after fitting the settings to the limit on open files");
     request_memory: Gauge =
@@ -203,6 +208,6 @@ impl Metrics {
         for caller in ["anonymous", "known", "refused"] {
             drop(self.callers.get_or_create(&CallerLabel { caller }));
         }
-        self.0.register(registry);
+        self.inner.register(registry);
     }
 }

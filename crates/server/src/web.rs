@@ -10,6 +10,7 @@ mod browser;
 mod budget;
 mod console;
 mod error;
+mod long_polls;
 mod observation;
 mod protocol;
 mod records;
@@ -19,6 +20,7 @@ mod service;
 pub(crate) mod sqs;
 
 pub(crate) use budget::Budget;
+pub(crate) use long_polls::LongPolls;
 pub(crate) use protocol::Http1;
 pub(crate) use registry::ROUTES;
 pub(crate) use service::Service;

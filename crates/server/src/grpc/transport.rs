@@ -84,10 +84,20 @@ impl Protocol for Http2 {
         }
     }
 
-    /// Responds to every request with a gRPC status, which a client in any language can display.
     async fn reject(&self, io: Prefaced, error: TlsError) {
         let failure = Failure::new(Reason::Unauthenticated, error.message.as_str());
-        let status = status::from_failure(&failure.with(Cause::KEY, error.cause.name()));
+        self.fail_requests(io, failure.with(Cause::KEY, error.cause.name())).await;
+    }
+
+    async fn refuse(&self, io: Prefaced, failure: Failure) {
+        self.fail_requests(io, failure).await;
+    }
+}
+
+impl Http2 {
+    /// Responds to every request with a gRPC status, which a client in any language can display.
+    async fn fail_requests(&self, io: Prefaced, failure: Failure) {
+        let status = status::from_failure(&failure);
         let handshake = h2::server::Builder::new()
             .max_concurrent_streams(REJECTED_STREAMS)
             .max_header_list_size(self.settings.header_list_bytes)
@@ -96,6 +106,10 @@ impl Protocol for Http2 {
             let Ok(mut connection) = handshake.await else { return };
             while let Some(Ok((_request, mut respond))) = connection.accept().await {
                 respond.send_response(status.clone().into_http(), true).ok();
+                // A retry can succeed only on a new connection.
+                if failure.reason == Reason::Overloaded {
+                    connection.graceful_shutdown();
+                }
             }
         };
         tokio::select! {

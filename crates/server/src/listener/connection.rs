@@ -7,13 +7,17 @@ use super::settings::{OnClosed, Settings};
 use super::unauthenticated::Unauthenticated;
 use crate::metrics::Metrics;
 use crate::shutdown::Phases;
-use flotilla_types::Clock;
+use flotilla_types::{Clock, Failure};
 use prometheus_client::metrics::gauge::Gauge;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
+
+/// The time in which a refused connection must complete its handshake and receive its error.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state that all connections of a listener share.
 pub(super) struct Handler<P> {
@@ -68,6 +72,33 @@ impl<P: Protocol> Handler<P> {
         }
         // Released first, so that the gauge never shows capacity that is not available yet.
         drop(permit);
+    }
+
+    /// Counts and reports a connection beyond the listener's limit, or beyond that of `address`. Returns its error.
+    pub fn record_refusal(&self, address: Option<IpAddr>) -> Failure {
+        let Settings { name, connections, setting, connections_per_address, .. } = &self.settings;
+        self.metrics.connections_refused.get_or_create(&self.settings.label()).inc();
+        let cause = match address {
+            None => format!("the {name} port has reached {setting} = {connections}"),
+            Some(_) => format!(
+                "an address has reached limits.connections_per_address = {connections_per_address} on the {name} port"
+            ),
+        };
+        self.metrics.refusals.record(cause, address)
+    }
+
+    /// Sends a refused connection its error.
+    pub async fn refuse(self: Arc<Self>, stream: TcpStream, socket: usize, failure: Failure) {
+        let settings = self.protocol.socket_settings(socket).unwrap_or(&self.settings);
+        stream.set_nodelay(true).ok();
+        let exchange = async {
+            match handshake::run(stream, &self.protocol, settings).await {
+                Handshake::Admitted(io, _) => self.protocol.refuse(io, failure).await,
+                Handshake::Refused(io, error) => self.protocol.reject(io, error).await,
+                Handshake::Failed(_) | Handshake::Incomplete | Handshake::Probe => {}
+            }
+        };
+        timeout(REFUSAL_TIMEOUT, exchange).await.ok();
     }
 }
 

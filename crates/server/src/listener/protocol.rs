@@ -4,7 +4,7 @@ use super::client::Client;
 use super::settings::Settings;
 use crate::shutdown::{Phase, Phases};
 use flotilla_tls::{Stream, TlsError};
-use flotilla_types::{Clock, TimestampMs};
+use flotilla_types::{Clock, Failure, TimestampMs};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The wall clock can be changed, so a wait for a certificate's expiry reads it at least this often.
 const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// An application protocol. The listener calls `handshake` for each connection, and then either `serve` or `reject`.
+/// An application protocol. The listener calls `handshake` for each connection, and then `serve`, `reject` or `refuse`.
 pub trait Protocol: Send + Sync + 'static {
     /// A connection that has completed the protocol's handshake.
     type Io: Send;
@@ -32,6 +32,12 @@ pub trait Protocol: Send + Sync + 'static {
     /// Sends `error` to a client that does not meet the port's TLS requirements. Must not serve any request. The
     /// listener cancels it after the handshake timeout.
     fn reject(&self, io: Self::Io, error: TlsError) -> impl Future<Output = ()> + Send;
+
+    /// Sends `failure` to a client beyond a connection limit, with [`super::Overflow::RefuseNewest`]. Must not serve any
+    /// request. The listener cancels it after a short time.
+    fn refuse(&self, _io: Self::Io, _failure: Failure) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
 }
 
 /// The listener's state of an established connection.

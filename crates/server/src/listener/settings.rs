@@ -7,6 +7,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Refused connections hold file descriptors, so their number follows the connection limit, within these bounds.
+pub const CONNECTIONS_PER_REFUSAL: u32 = 16;
+const REFUSALS_MIN: u32 = 4;
+/// The most refused connections of a listener that are open at a time.
+pub const REFUSALS_MAX: u32 = 64;
+
 /// The settings of one listener.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -14,6 +20,8 @@ pub struct Settings {
     pub name: &'static str,
     /// Maximum number of open connections.
     pub connections: u32,
+    /// The name of the setting for `connections`, which refusals report. Empty if the port refuses none.
+    pub setting: &'static str,
     /// What happens to a connection beyond that limit.
     pub overflow: Overflow,
     /// Maximum number of unauthenticated connections from one IP address; 0 for no limit.
@@ -33,7 +41,9 @@ pub struct Settings {
 /// How a listener that is at its connection limit handles a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overflow {
-    /// Closes the new connection.
+    /// Sends the new connection an error, with [`super::Protocol::refuse`].
+    RefuseNewest,
+    /// Closes the new connection, for a protocol without such an error.
     CloseNewest,
     /// Closes the oldest connection and serves the new one.
     CloseOldest,
@@ -62,13 +72,24 @@ impl Settings {
         Self {
             name: "client",
             connections: limits.connections,
-            overflow: Overflow::CloseNewest,
+            setting: "limits.connections",
+            overflow: Overflow::RefuseNewest,
             connections_per_address: limits.connections_per_address,
             handshake_timeout: limits.handshake_timeout,
             tls: None,
             ends_with_certificate: false,
             drain_timeout: limits.drain_timeout,
             on_closed: OnClosed::default(),
+        }
+    }
+
+    /// The maximum number of refused connections that are receiving their error. Further ones are closed without it.
+    pub(super) fn refusals_max(&self) -> usize {
+        match self.overflow {
+            Overflow::RefuseNewest => {
+                (self.connections / CONNECTIONS_PER_REFUSAL).clamp(REFUSALS_MIN, REFUSALS_MAX) as usize
+            }
+            Overflow::CloseNewest | Overflow::CloseOldest => 0,
         }
     }
 

@@ -10,7 +10,7 @@ use crate::config::AuthMode;
 use crate::grpc;
 use crate::http;
 use crate::kafka::{Kafka, Listener};
-use crate::listener::{self, OnClosed};
+use crate::listener::{self, OnClosed, Overflow};
 use crate::peer::PeerTransport;
 use crate::peer::discovery::DiscoveryService;
 use crate::shutdown::{Phase, Phases};
@@ -164,6 +164,8 @@ pub(super) fn serve_kafka(
     let settings = listener::Settings {
         name: "kafka",
         connections: config.limits.kafka_connections,
+        setting: "limits.kafka_connections",
+        overflow: Overflow::CloseNewest,
         ..listener::Settings::client(&config.limits)
     };
     let mut listeners = Vec::new();
@@ -230,6 +232,7 @@ pub(super) fn serve_web(
     let settings = listener::Settings {
         name: "web",
         connections: config.limits.web_connections,
+        setting: "limits.web_connections",
         tls: context.acceptor(Port::Web),
         ends_with_certificate: config.authenticates_clients(),
         ..listener::Settings::client(&config.limits)
@@ -243,7 +246,8 @@ pub(super) fn serve_web(
         identity: context.identity(Port::Web),
         hosts: config.web_hosts(),
         limits: config.limits.clone(),
-        budget: web::Budget::new(config.limits.web_buffer_bytes),
+        budget: web::Budget::new(config.limits.web_buffer_bytes, metrics.refusals.clone()),
+        long_polls: web::LongPolls::new(config.limits.web_connections, metrics.clone()),
         clock: Arc::clone(clock),
         metrics: metrics.clone(),
         tracer: tracer.clone(),

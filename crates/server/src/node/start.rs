@@ -143,6 +143,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     )
     .await?;
     tasks.spawn(watch::peers(Arc::clone(&broker), Arc::clone(&transport), context.phases.clone()));
+    tasks.spawn(context.metrics.refusals.clone().run(Arc::clone(&broker), context.phases.clone()));
     tasks.spawn(watch::health(Arc::clone(&broker), context.phases.clone()));
     report_started(&context, &addresses, &storage);
     Ok(Node {

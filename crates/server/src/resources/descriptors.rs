@@ -2,6 +2,7 @@
 //! the store.
 
 use crate::config::Config;
+use crate::listener::{CONNECTIONS_PER_REFUSAL, REFUSALS_MAX};
 use crate::peer::parallelism::{data_connections, threads};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -54,7 +55,10 @@ pub(super) fn fit(config: &mut Config) -> u32 {
     let inherited = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count) as u64;
     let nodes = config.nodes().len() as u64;
     let data = data_connections(threads(config.peer.threads), config.peer.connections, nodes as usize) as u64;
+    // The client, peer and web ports keep refused connections open until they have sent their errors.
+    let refused = (limit / u64::from(CONNECTIONS_PER_REFUSAL)).min(3 * u64::from(REFUSALS_MAX));
     let reserved = RESERVED
+        + refused
         + inherited
         + (PER_PEER - 1 + data) * nodes
         + 4 * u64::from(flotilla_broker::store::BACKGROUND_JOBS);

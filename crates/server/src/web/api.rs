@@ -14,6 +14,7 @@ pub(super) use parameters::WAIT_MAX;
 
 use super::body::SizeLimit;
 use super::error::{Code, Error};
+use super::long_polls::LongPolls;
 use super::route::Route;
 use bytes::Bytes;
 use flotilla_broker::{Broker, Context};
@@ -94,6 +95,7 @@ pub(super) fn find(head: &Parts, is_enabled: bool) -> Result<Route<Call>, Error>
 /// Returns a JSON document. The `Content-Type` of the request is ignored, because `curl -d` sends that of a form.
 pub(super) async fn handle(
     broker: &Broker,
+    long_polls: &LongPolls,
     context: &Context,
     route: &Route<Call>,
     head: &Parts,
@@ -115,8 +117,8 @@ pub(super) async fn handle(
     match route.call {
         Call::OpenApi => Ok(Bytes::from_static(OPENAPI.as_bytes())),
         Call::Send => records::send(broker, context, topic()?, &parameters, body).await.map(Bytes::from),
-        Call::Read => records::read(broker, context, topic()?, &parameters).await,
-        Call::Pull => queues::pull(broker, context, group()?, parse(&body)?).await,
+        Call::Read => records::read(broker, long_polls, context, topic()?, &parameters).await,
+        Call::Pull => queues::pull(broker, long_polls, context, group()?, parse(&body)?).await,
         Call::Settle => queues::settle(broker, context, &group()?, parse(&body)?).await.map(Bytes::from),
         Call::ListJobs => jobs::list(broker, context, &group()?, &parameters).await.map(line),
         Call::GetJob => {

@@ -1,6 +1,7 @@
 //! The memory for the request bodies and exports of the web port. A request that does not fit is refused at once.
 
-use super::error::{Code, Error};
+use super::error::Error;
+use crate::refusals::Refusals;
 use bytes::Bytes;
 use flotilla_types::bytesize::ByteSize;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ const SMALL_BYTES: usize = 16 << 10;
 pub(crate) struct Budget {
     bytes: Arc<Semaphore>,
     limit: ByteSize,
+    refusals: Refusals,
 }
 
 /// A share of the budget, which is returned when this is dropped.
@@ -20,8 +22,8 @@ pub(crate) struct Budget {
 pub(super) struct Reservation(Option<OwnedSemaphorePermit>);
 
 impl Budget {
-    pub fn new(limit: ByteSize) -> Self {
-        Self { bytes: Arc::new(Semaphore::new(limit.get())), limit }
+    pub fn new(limit: ByteSize, refusals: Refusals) -> Self {
+        Self { bytes: Arc::new(Semaphore::new(limit.get())), limit, refusals }
     }
 
     /// Raises a reservation to `bytes`.
@@ -31,10 +33,8 @@ impl Budget {
             return Ok(());
         }
         let permit = Arc::clone(&self.bytes).try_acquire_many_owned(more as u32).map_err(|_| {
-            let limit = self.limit;
-            let message =
-                format!("other uploads and exports use the {limit} of limits.web_buffer_bytes; retry later");
-            Error::new(Code::Overloaded, message)
+            let cause = format!("uploads and exports have reached limits.web_buffer_bytes = {}", self.limit);
+            Error::from(self.refusals.record(cause, None))
         })?;
         match &mut reservation.0 {
             Some(held) => held.merge(permit),
@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn large_requests_share_the_budget_until_their_responses_are_sent() {
         const MIB: usize = 1 << 20;
-        let budget = Budget::new(ByteSize(3 << 20));
+        let budget = Budget::new(ByteSize(3 << 20), Refusals::default());
         let (mut first, mut second) = (Reservation::default(), Reservation::default());
         budget.reserve(&mut first, MIB).unwrap();
         budget.reserve(&mut first, 3 * MIB).unwrap();

@@ -80,6 +80,11 @@ impl Error {
         Self { code, failure: Box::new(Failure::new(reason, message)) }
     }
 
+    /// The refusal of a connection limit.
+    pub fn unavailable(failure: Failure) -> Self {
+        Self { code: Code::Unavailable, failure: Box::new(failure) }
+    }
+
     /// Replaces a code that has another meaning for the current request.
     pub fn recode(self, from: Code, to: Code) -> Self {
         if self.code == from { Self { code: to, ..self } } else { self }

@@ -9,7 +9,9 @@ use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use flotilla_broker::memory::{SMALL_BYTES, Transfer};
 use flotilla_tls::{Stream, TlsError};
-use http::Request;
+use flotilla_types::Failure;
+use http::request::Parts;
+use http::{HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
@@ -26,6 +28,8 @@ const BUFFER_MIN_BYTES: usize = 8192;
 const IDLE_TIMEOUT_MAX: Duration = Duration::from_secs(75);
 const PART_BYTES: usize = 64 << 10;
 
+type Respond = Box<dyn Fn(&Parts) -> Response + Send + Sync>;
+
 pub(crate) struct Http1(pub Arc<Service>);
 
 impl Http1 {
@@ -33,6 +37,20 @@ impl Http1 {
         let mut builder = Builder::new();
         builder.max_buf_size(self.0.limits.header_list_bytes.get().max(BUFFER_MIN_BYTES));
         builder
+    }
+
+    /// Responds to the first request, and closes the connection.
+    async fn respond_once(&self, io: Stream, respond: Respond) {
+        let handler = service_fn(move |request: Request<Incoming>| {
+            let (head, mut body) = request.into_parts();
+            let response = respond(&head);
+            async move {
+                body::discard(&mut body).await;
+                Ok::<_, Infallible>(response)
+            }
+        });
+        let session = self.builder().keep_alive(false).serve_connection(TokioIo::new(io), handler);
+        session.await.ok();
     }
 }
 
@@ -53,7 +71,11 @@ impl Protocol for Http1 {
             let (service, client, allowance) = (Arc::clone(&service), Arc::clone(&client), allowance.clone());
             async move {
                 allowance.send_replace(Duration::MAX);
-                let response = service.respond(request, &client, is_tls).await;
+                let mut response = service.respond(request, &client, is_tls).await;
+                // A refused poll would otherwise keep one of the reserved connections during its backoff.
+                if response.status() == StatusCode::SERVICE_UNAVAILABLE && service.long_polls.is_full() {
+                    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                }
                 allowance.send_replace(service.limits.idle_timeout.min(IDLE_TIMEOUT_MAX));
                 Ok::<_, Infallible>(in_parts(response, Arc::clone(transfer)).await)
             }
@@ -92,15 +114,12 @@ impl Protocol for Http1 {
             Error::new(Code::Unauthenticated, "this port requires a client certificate")
         };
         let service = Arc::clone(&self.0);
-        let handler = service_fn(move |mut request: Request<Incoming>| {
-            let response = service.refuse(&error);
-            async move {
-                body::discard(request.body_mut()).await;
-                Ok::<_, Infallible>(response)
-            }
-        });
-        let session = self.builder().keep_alive(false).serve_connection(TokioIo::new(io), handler);
-        session.await.ok();
+        self.respond_once(io, Box::new(move |_: &Parts| service.refuse(&error))).await;
+    }
+
+    async fn refuse(&self, io: Stream, failure: Failure) {
+        let service = Arc::clone(&self.0);
+        self.respond_once(io, Box::new(move |head: &Parts| service.overloaded(head, failure.clone()))).await;
     }
 }
 

@@ -3,6 +3,7 @@
 use super::authentication::Scheme;
 use super::budget::{Budget, Reservation};
 use super::error::{Code, Error};
+use super::long_polls::LongPolls;
 use super::observation::Observation;
 use super::route::Route;
 use super::{api, authentication, body, browser, console, registry, sqs};
@@ -49,6 +50,7 @@ pub(crate) struct Service {
     pub hosts: Vec<String>,
     pub limits: Limits,
     pub budget: Budget,
+    pub long_polls: LongPolls,
     pub clock: Arc<dyn Clock>,
     pub metrics: Metrics,
     pub tracer: Tracer,
@@ -123,17 +125,36 @@ impl Service {
                 consent: Consent::Protocol,
                 ..self.call_context(head, caller, client, &observation)
             };
-            let request = sqs::Request { broker: &self.broker, context: &context, head, is_tls };
+            let request = sqs::Request {
+                broker: &self.broker,
+                long_polls: &self.long_polls,
+                context: &context,
+                head,
+                is_tls,
+            };
             self.until_deadline(head, &context, Box::pin(sqs::handle(&request, action, body))).await?
         };
         let result: Result<_, sqs::Error> = handle.await;
         let error = result.as_ref().err();
         let status = error.map_or(StatusCode::OK, sqs::Error::status);
-        // SDKs report it, and applications log it. A connection has one request at a time.
-        let request = format!("{} {} {:?}", self.identity, client.address, self.clock.monotonic());
-        let request_id = uuid::Uuid::from_u128(xxhash_rust::xxh3::xxh3_128(request.as_bytes()));
         observation.finish(&self.metrics, client, status, error.map(|error| &*error.failure));
-        sqs::respond(result, request_id)
+        sqs::respond(result, self.request_id(Some(client)))
+    }
+
+    /// SDKs report it, and applications log it. A connection has one request at a time.
+    fn request_id(&self, client: Option<&Client>) -> uuid::Uuid {
+        let address = client.map(|client| client.address);
+        let request = format!("{} {address:?} {:?}", self.identity, self.clock.monotonic());
+        uuid::Uuid::from_u128(xxhash_rust::xxh3::xxh3_128(request.as_bytes()))
+    }
+
+    /// The response to a request on a connection beyond a limit, in the format of the request's API.
+    pub(super) fn overloaded(&self, head: &Parts, failure: Failure) -> Response {
+        if sqs::matches(head) {
+            return browser::protect(sqs::respond(Err(failure.into()), self.request_id(None)));
+        }
+        let error = Error::unavailable(failure);
+        if api::matches(head) { browser::protect(api::to_response(&error)) } else { self.refuse(&error) }
     }
 
     /// An error response that also identifies the port, for a client that may have the wrong address.
@@ -185,7 +206,7 @@ impl Service {
                 }
                 Target::Api(route) => route,
             };
-            let json = api::handle(&self.broker, &context, &route, head, body).await?;
+            let json = api::handle(&self.broker, &self.long_polls, &context, &route, head, body).await?;
             Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
         };
         self.until_deadline(head, &context, Box::pin(work)).await.unwrap_or_else(|failure| {

@@ -155,6 +155,7 @@ impl Method {
 
     fn overloaded(&self, bytes: usize) -> Status {
         self.metrics.requests_refused.inc();
+        self.metrics.refusals.record("gRPC requests have reached limits.request_bytes".to_owned(), None);
         let message = format!(
             "other requests use the memory for this one of {bytes} bytes; retry later, or raise limits.request_bytes"
         );

@@ -73,6 +73,7 @@ impl Settings {
             listener: listener::Settings {
                 name: "peer",
                 connections: peer.connections,
+                setting: "peer.connections",
                 connections_per_address: 0,
                 drain_timeout: Duration::from_millis(500),
                 ..listener::Settings::client(limits)

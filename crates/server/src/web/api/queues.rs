@@ -4,6 +4,7 @@ use super::error::{failed, invalid, to_json};
 use super::parameters;
 use super::records::write_records;
 use crate::web::error::Error;
+use crate::web::long_polls::LongPolls;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use flotilla_broker::browse::Record;
 use flotilla_broker::queue::{Delivery, Outcome, Pull, Settlement, Side};
@@ -53,21 +54,24 @@ enum OutcomeName {
 
 pub(super) async fn pull(
     broker: &Broker,
+    long_polls: &LongPolls,
     context: &Context,
     group: GroupId,
     body: PullBody,
 ) -> Result<bytes::Bytes, Error> {
     let topic = parameters::name("topic", &body.topic, TopicName::new)?;
+    let poll = long_polls.admit(parameters::wait(body.wait.as_deref().unwrap_or_default())?);
     let pull = Pull {
         group,
         topic: topic.clone(),
         max_records: parameters::limit(body.limit, PULL_MAX)?,
-        max_wait: parameters::wait(body.wait.as_deref().unwrap_or_default())?,
+        max_wait: poll.max_wait,
         lease: body.lease.map(|lease| parameters::time("lease", &lease)).transpose()?,
         side: Side::Stable,
     };
     let warnings = super::records::warnings_field(&broker.pull_warnings(context, &pull).await);
-    let records = broker.pull(context, pull).await.map_err(failed)?.iter().map(split).collect();
+    let records: Vec<_> = broker.pull(context, pull).await.map_err(failed)?.iter().map(split).collect();
+    poll.finish(records.is_empty())?;
     write_records(broker, context, topic, ("deliveries", records), warnings).await
 }
 

@@ -4,6 +4,7 @@ use super::error::{failed, invalid, to_json};
 use super::json::{decode, parse};
 use super::parameters::{self, Parameters};
 use crate::web::error::Error;
+use crate::web::long_polls::LongPolls;
 use bytes::Bytes;
 use flotilla_broker::browse::{Converter, Record};
 use flotilla_broker::gateway::{Read, ReadLimits};
@@ -139,18 +140,20 @@ fn encode(converter: &Converter, parsed: Vec<Parsed>) -> Result<Vec<NewRecord>, 
 
 pub(super) async fn read(
     broker: &Broker,
+    long_polls: &LongPolls,
     context: &Context,
     topic: TopicName,
     parameters: &Parameters,
 ) -> Result<Bytes, Error> {
     let filter = Some(parameters.text("filter")).filter(|text| !text.is_empty());
+    let poll = long_polls.admit(parameters::wait(parameters.text("wait"))?);
     let read = Read {
         topic: topic.clone(),
         partition: parameters.number("partition")?.map(PartitionId),
         cursor: parameters.text("cursor").to_owned(),
         from: parameters.text("from").to_owned(),
         max_records: parameters::limit(parameters.number("limit")?, limits::BATCH_MAX_RECORDS)? as usize,
-        max_wait: parameters::wait(parameters.text("wait"))?,
+        max_wait: poll.max_wait,
         filter: filter.map(Filter::parse).transpose().map_err(failed)?,
         limits: ReadLimits {
             max_bytes: parameters.number("max_bytes")?.unwrap_or(0) as usize,
@@ -158,6 +161,9 @@ pub(super) async fn read(
         },
     };
     let page = broker.read_records(context, read).await.map_err(failed)?;
+    // Skipped offsets and the progress of a filter are results too.
+    let has_progress = !page.skipped.is_empty() || (!page.is_at_end && page.unavailable.is_empty());
+    poll.finish(page.records.is_empty() && !has_progress)?;
     let records = page.records.into_iter().map(|record| (record, Value::Null)).collect();
     let unavailable: Value = page
         .unavailable

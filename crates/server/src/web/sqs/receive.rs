@@ -70,18 +70,19 @@ pub(super) async fn receive(request: &Request<'_>, input: Input) -> Result<Bytes
     let wait = within("WaitTimeSeconds", input.wait_time_seconds, WAIT_SECONDS)?;
     let lease =
         within("VisibilityTimeout", input.visibility_timeout, VISIBILITY_SECONDS)?.map(receipts::lease);
+    let wait = wait.unwrap_or(queue.settings.sqs.unwrap_or_default().wait_seconds);
+    let poll = request.long_polls.admit(Duration::from_secs(wait.into()));
     let pull = Pull {
         group: queue.group.clone(),
         topic: queue.topic.name.clone(),
         max_records: within("MaxNumberOfMessages", input.max_number_of_messages, 1..=ENTRIES_MAX as u32)?
             .unwrap_or(1),
-        max_wait: Duration::from_secs(
-            wait.unwrap_or(queue.settings.sqs.unwrap_or_default().wait_seconds).into(),
-        ),
+        max_wait: poll.max_wait,
         lease,
         side: Side::Stable,
     };
     let deliveries = broker.pull(context, pull).await.map_err(failed)?;
+    poll.finish(deliveries.is_empty())?;
     if deliveries.is_empty() {
         return Ok(Bytes::from_static(b"{}"));
     }

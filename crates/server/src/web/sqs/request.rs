@@ -1,6 +1,7 @@
 //! What all actions share: the parameters, and the URLs and ARNs that name queues.
 
 use super::error::{Error, Kind, failed, invalid};
+use crate::web::long_polls::LongPolls;
 use flotilla_broker::{Broker, Context, NamedQueue};
 use flotilla_types::TopicName;
 use http::request::Parts;
@@ -16,6 +17,7 @@ const ITEMS_MAX: usize = 5_000;
 
 pub(in crate::web) struct Request<'a> {
     pub broker: &'a Broker,
+    pub long_polls: &'a LongPolls,
     pub context: &'a Context,
     pub head: &'a Parts,
     pub is_tls: bool,

@@ -12,7 +12,7 @@ use crate::testing::{Certificates, PROGRESS};
 use flotilla_broker::{Broker, Context};
 use flotilla_tls::{ClientTls, NodeTls, Port, Require, Stream, TlsError};
 use flotilla_types::time::SystemClock;
-use flotilla_types::{Principal, Token};
+use flotilla_types::{Failure, Principal, Token};
 use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -85,6 +85,11 @@ impl Protocol for Echo {
         let (mut lines, _) = io;
         lines.write(&error.message).await;
     }
+
+    async fn refuse(&self, io: Self::Io, failure: Failure) {
+        let (mut lines, _) = io;
+        lines.write(&failure.message).await;
+    }
 }
 
 struct Server {
@@ -124,6 +129,13 @@ impl Server {
             None => Stream::Plain(TcpStream::connect(&self.address).await.unwrap()),
         };
         Lines(BufReader::new(stream))
+    }
+
+    async fn assert_refuses(&self, setting: &str) {
+        let mut lines = self.connect(None).await;
+        let error = lines.call("").await.unwrap();
+        assert!(error.contains(setting), "{error}");
+        assert_eq!(lines.call("ping").await, None);
     }
 
     fn callers(&self, caller: &'static str) -> u64 {
@@ -182,11 +194,11 @@ async fn any_protocol_gets_connection_limits_revocation_and_draining() {
     let server = server.await;
 
     let mut first = server.connect(None).await;
-    assert_eq!(server.connect(None).await.read().await, None, "one unauthenticated connection per address");
+    server.assert_refuses("limits.connections_per_address = 1").await;
     assert_eq!(first.call(kept.reveal()).await.as_deref(), Some("billing"));
     let mut second = server.connect(None).await;
     assert_eq!(second.call(revoked.reveal()).await.as_deref(), Some("reports"));
-    assert_eq!(server.connect(None).await.read().await, None, "two connections in total");
+    server.assert_refuses("limits.connections = 2").await;
     assert_eq!(server.metrics.connections_refused.get_or_create(&LABEL).get(), 2);
 
     broker.revoke_token(&administrator(), revoked.id()).await.unwrap();
