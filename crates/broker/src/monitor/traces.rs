@@ -125,7 +125,7 @@ impl Monitor {
         RecentTraces { spans, missing }
     }
 
-    fn local_append(&self, record: &RecordLocation) -> Option<(u64, TraceId)> {
+    pub(crate) fn local_append(&self, record: &RecordLocation) -> Option<(u64, TraceId)> {
         let (topic, partition) = (record.topic.as_str(), record.partition.get());
         let trace = self.spans.appended(Position { topic, partition, offset: record.offset.get() as i64 })?;
         let mut spans = self.spans.trace(trace);

@@ -214,7 +214,7 @@ impl Cluster for Api {
         let context = self.calls.context(&request);
         self.calls.checked("GetTrace", &context, self.broker.permit_cluster(&context))?;
         let ring = self.broker.span_ring();
-        let trace = self.calls.checked("GetTrace", &context, spans::find(ring, request.get_ref()))?;
+        let trace = self.calls.checked("GetTrace", &context, spans::find(&self.broker, request.get_ref()))?;
         let found = trace.map_or(Ok(Vec::new()), |trace| self.broker.local_trace(&context, trace));
         let found = self.calls.checked("GetTrace", &context, found)?;
         Ok(Response::new(spans::kept(ring, &found, self.broker.node().get(), &self.service_name)))

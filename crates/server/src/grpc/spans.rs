@@ -1,13 +1,14 @@
 //! Calls and their traces: contexts from metadata, SERVER spans, and what is kept of a trace, on the wire.
 
-use flotilla_broker::Traced;
-use flotilla_broker::telemetry::span_ring::{Position, Ring, value_text};
+use flotilla_broker::monitor::RecordLocation;
+use flotilla_broker::telemetry::span_ring::{Ring, value_text};
+use flotilla_broker::{Broker, Traced};
 use flotilla_proto::convert::Invalid;
 use flotilla_proto::v1;
 use flotilla_types::trace::{
     Carried, Span, SpanKind, SpanStatus, TRACEPARENT, TraceContext, TraceId, Tracer, Value,
 };
-use flotilla_types::{Failure, Monotonic};
+use flotilla_types::{Failure, Monotonic, Offset, TopicName};
 use std::sync::Arc;
 use tonic::metadata::MetadataMap;
 
@@ -91,7 +92,7 @@ pub(super) fn tell(
 }
 
 /// What is asked about: a trace by its id, or by a record of it.
-pub(super) fn find(ring: &Ring, asked: &v1::GetTraceRequest) -> Result<Option<TraceId>, Invalid> {
+pub(super) fn find(broker: &Broker, asked: &v1::GetTraceRequest) -> Result<Option<TraceId>, Invalid> {
     use v1::get_trace_request::Of;
     match &asked.of {
         None => Err(Invalid::missing("trace_id")),
@@ -102,8 +103,11 @@ pub(super) fn find(ring: &Ring, asked: &v1::GetTraceRequest) -> Result<Option<Tr
         }
         Some(Of::Record(at)) => {
             let partition = flotilla_proto::convert::partition_id(at.partition)?;
-            let position = Position { topic: &at.topic, partition: partition.get(), offset: at.offset };
-            Ok(ring.appended(position))
+            let (Ok(topic), Ok(offset)) = (TopicName::new(at.topic.as_str()), u64::try_from(at.offset))
+            else {
+                return Ok(None);
+            };
+            Ok(broker.local_append(&RecordLocation { topic, partition, offset: Offset(offset) }))
         }
     }
 }

@@ -35,12 +35,14 @@ mod limits;
 mod messaging;
 mod moves;
 mod queue;
+mod refusals;
 mod requests;
 mod restart;
 mod schemas;
 mod sizes;
 mod sqs;
 mod tls;
+mod traces;
 mod transactions;
 mod web;
 

@@ -33,6 +33,12 @@ impl Broker {
         &self.monitor.spans
     }
 
+    /// The trace of the request that appended a record on this node.
+    #[exempt("a caller receives only the spans that `local_trace` permits")]
+    pub fn local_append(&self, record: &RecordLocation) -> Option<TraceId> {
+        self.monitor.local_append(record).map(|(_, trace)| trace)
+    }
+
     /// This node's spans of a trace.
     #[gate(needs = [cluster(Permission::Describe)])]
     pub fn local_trace(&self, context: &Context, trace: TraceId) -> Result<Vec<Span>, Denied> {
