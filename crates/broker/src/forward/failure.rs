@@ -1,7 +1,9 @@
 //! A failure as it travels between nodes. For `#[serde(with = "crate::forward::failure")]`.
 
 use flotilla_types::{Action, Failure, LeaderHint, NodeId, Reason, Term};
+use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub fn serialize<S: Serializer>(failure: &Failure, to: S) -> Result<S::Ok, S::Error> {
@@ -37,49 +39,19 @@ pub(super) struct FailureDto {
     outcome_unknown: bool,
 }
 
-/// Keys that failures carry between nodes; others are left out.
-const KEYS: [&str; 40] = [
-    "max_message_ids",
-    "field",
-    "resource",
-    "topic_id",
-    "high_watermark",
-    "log_start_offset",
-    "limit",
-    "offset",
-    "group_id",
-    "member_id",
-    "member_epoch",
-    "assignment_epoch",
-    "instance_id",
-    "partition",
-    "transactional_id",
-    "producer_id",
-    "producer_epoch",
-    "current_epoch",
-    "expected_sequence",
-    "actual_offset",
-    "state",
-    "applied",
-    "timeout_ms",
-    "record",
-    "bytes",
-    "call",
-    "lag_entries",
-    "required_level",
-    "feature_level",
-    "nodes",
-    "blocked_by",
-    "subject",
-    "schema_error",
-    "schema_id",
-    "path",
-    "backlog",
-    "max_backlog",
-    "topic",
-    "next_offset",
-    "object",
-];
+/// The metadata keys that other nodes have sent. A [`Failure`] has static keys, so each is allocated once and never freed.
+static KEYS: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+/// Far more and far longer keys than any build has. Others are dropped.
+const KEYS_MAX: usize = 1024;
+const KEY_MAX_BYTES: usize = 64;
+
+fn static_key(key: &str) -> Option<&'static str> {
+    let mut keys = KEYS.lock();
+    if !keys.contains(key) && keys.len() < KEYS_MAX && key.len() <= KEY_MAX_BYTES {
+        keys.insert(Box::leak(Box::<str>::from(key)));
+    }
+    keys.get(key).copied()
+}
 
 impl From<&Failure> for FailureDto {
     fn from(failure: &Failure) -> Self {
@@ -102,7 +74,6 @@ impl From<&Failure> for FailureDto {
 impl From<&FailureDto> for Failure {
     fn from(dto: &FailureDto) -> Self {
         let reason = Reason::from_number(dto.reason).unwrap_or(Reason::StorageFailure);
-        let key = |key: &str| KEYS.into_iter().find(|known| *known == key);
         Self {
             reason,
             action: action(dto.action).unwrap_or(reason.action()),
@@ -113,7 +84,7 @@ impl From<&FailureDto> for Failure {
                 endpoint: endpoint.clone(),
                 term: Term(*term),
             }),
-            metadata: dto.metadata.iter().filter_map(|(k, v)| Some((key(k)?, v.clone()))).collect(),
+            metadata: dto.metadata.iter().filter_map(|(k, v)| Some((static_key(k)?, v.clone()))).collect(),
             outcome_unknown: dto.outcome_unknown,
         }
     }
@@ -130,4 +101,15 @@ fn action(number: u8) -> Option<Action> {
         7 => Action::ReinitProducer,
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forwarded_failure_keeps_all_of_its_metadata() {
+        let failure = crate::routes::retired_failure().with("of_a_later_release", 7);
+        assert_eq!(Failure::from(&FailureDto::from(&failure)).metadata, failure.metadata);
+    }
 }
