@@ -58,6 +58,7 @@ pub(crate) struct PartitionQueue {
     /// The size at which the topic's batches are closed; shared by its partitions.
     pub(crate) batch_bytes: Arc<AtomicUsize>,
     pub(crate) buffer: Arc<crate::producer::TopicBuffer>,
+    pub(crate) keys: Arc<crate::producer::KeyMapping>,
 }
 
 /// A batch in the window.
@@ -598,6 +599,9 @@ impl Pipeline {
 
     fn settle(&self, mut sent: Sent, outcome: Result<Stored>) {
         self.note(outcome.as_ref().err());
+        if let Err(error) = &outcome {
+            self.queue.keys.note_failure(error);
+        }
         self.traced(&mut sent, outcome.as_ref());
         self.complete(sent, outcome);
     }

@@ -19,6 +19,7 @@
 //!   [`Producer::send_batch`] for an atomic batch.
 
 mod buffer;
+mod keys;
 mod warning;
 
 pub use warning::{Warning, WarningKind};
@@ -30,7 +31,6 @@ use crate::config::ProducerOptions;
 use crate::error::{Error, Result};
 use crate::identity::Identities;
 use crate::outcomes::{self, BatchOutcome, SentBatch};
-use crate::partitioner::Partitioner;
 use crate::pipeline::{PartitionQueue, Pipeline};
 use crate::produce_stream::ProduceStreams;
 use crate::record::{Encodable, InvalidRecord, ProducerRecord, Record};
@@ -39,10 +39,11 @@ use crate::task::Group;
 use crate::traces::{BatchParent, SendTrace};
 use crate::transactions::Scope;
 pub(crate) use buffer::TopicBuffer;
-use flotilla_types::topic::{KeyHash, TopicConfig};
+use flotilla_types::topic::TopicConfig;
 use flotilla_types::trace::{TraceContext, TraceId};
 use flotilla_types::{Monotonic, Offset, PartitionId, Reason, TimestampMs, TopicName, limits};
 use futures::FutureExt;
+pub(crate) use keys::KeyMapping;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
@@ -125,7 +126,7 @@ struct Topic {
     batch_limit: usize,
     /// The last known size limit of a record. A larger record causes a lookup.
     record_bytes: AtomicUsize,
-    partitioner: Partitioner,
+    keys: Arc<KeyMapping>,
     buffer: Arc<TopicBuffer>,
     queues: Mutex<HashMap<PartitionId, Arc<PartitionQueue>>>,
     /// Where records without key go, as long as their batch is gathering.
@@ -338,9 +339,13 @@ impl Producer {
         let count = self.partition_count(&topic, partition)?;
         self.check(&topic, &record, count, partition.is_some());
         let held = record.max_len();
+        let partition = match (partition, record.routing_key()) {
+            (None, Some(key)) => {
+                Some(topic.keys.partitioner(&self.shared.client, &topic.name).await.partition_for(key, count))
+            }
+            _ => partition,
+        };
         self.reserve(&topic, held).await?;
-        let partition =
-            partition.or_else(|| record.routing_key().map(|key| topic.partitioner.partition_for(key, count)));
         let now = self.shared.client.options.clock.monotonic();
         let (partition, queue) = match partition {
             Some(partition) => (partition, self.queue(&topic, partition)),
@@ -614,14 +619,13 @@ impl Producer {
         let loading = Arc::clone(self.loading.lock().entry(checked.clone()).or_default());
         let described = loading.get_or_init(|| self.shared.client.describe_topic(name)).await.as_ref();
         let config = described.map(|described| &described.topic.config);
-        let is_crc32 = self.shared.sends_jobs.load(Ordering::Relaxed)
-            && described.is_some_and(|described| described.settings.partitioner == Some(KeyHash::Crc32));
+        let sends_jobs = self.shared.sends_jobs.load(Ordering::Relaxed);
         let limit = batch_limit(config);
         let made = Topic {
             name: checked.clone(),
             batch_bytes: Arc::new(AtomicUsize::new(self.shared.options.batch_bytes.min(limit))),
             batch_limit: limit,
-            partitioner: if is_crc32 { Partitioner::Crc32 } else { self.shared.options.partitioner },
+            keys: Arc::new(KeyMapping::new(self.shared.options.partitioner, sends_jobs, described)),
             record_bytes: AtomicUsize::new(record_limit(config)),
             buffer: Arc::new(TopicBuffer::new(self.shared.buffer.clone(), self.shared.options.buffer_bytes)),
             queues: Mutex::new(HashMap::new()),
@@ -663,6 +667,7 @@ impl Producer {
                 parent,
                 batch_bytes,
                 buffer: Arc::clone(&topic.buffer),
+                keys: Arc::clone(&topic.keys),
                 batcher: Mutex::default(),
                 wake: Notify::new(),
             });

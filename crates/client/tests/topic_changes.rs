@@ -1,7 +1,8 @@
 //! Long-lived consumers and producers follow changes of their topic.
 
-use crate::mock::{Mock, PROGRESS, Partition, TOPIC};
-use flotilla_client::types::{Compression, Offset, PartitionId, Reason};
+use crate::mock::{Fault, Mock, PROGRESS, Partition, TOPIC};
+use flotilla_client::partitioner::Partitioner;
+use flotilla_client::types::{Compression, Failure, Offset, PartitionId, Reason};
 use flotilla_client::{
     Client, Consumer, ConsumerOptions, Options, OutOfRange, Position, Producer, ProducerOptions, Record,
 };
@@ -152,4 +153,51 @@ async fn a_slow_lookup_does_not_lower_a_size_limit() {
         let deliveries = producer.send_batch(TOPIC, PartitionId(0), batch, None).await.unwrap();
         assert_eq!(futures::future::try_join_all(deliveries).await.unwrap().len(), records);
     }
+}
+
+/// Makes the mock's topic use CRC-32, and returns the partition of the key "21".
+fn use_crc32(mock: &Mock) -> PartitionId {
+    let partitioner = flotilla_proto::v1::topic_config::Partitioner::Crc32.into();
+    *mock.cluster.topic_config.lock() =
+        Some(flotilla_proto::v1::TopicConfig { partitioner, ..Default::default() });
+    let partition = Partitioner::Crc32.partition_for(b"21", 7);
+    assert_ne!(partition, Partitioner::Murmur2.partition_for(b"21", 7));
+    partition
+}
+
+async fn send_job(producer: &Producer) -> flotilla_client::Result<PartitionId> {
+    Ok(producer.send(TOPIC, Record::new("x").key("21")).await?.await?.partition)
+}
+
+#[tokio::test]
+async fn jobs_follow_the_partitioner_although_its_first_lookup_is_slow() {
+    let mock = Mock::start(1, 7);
+    let expected = use_crc32(&mock);
+    *mock.cluster.hung_lookups.lock() = 1;
+    let producer = connect(&mock).await.producer(ProducerOptions::default()).for_jobs();
+    let sent = futures::future::try_join_all((0..3).map(|_| send_job(&producer))).await.unwrap();
+    assert_eq!((sent, mock.heard("get_topic").len()), (vec![expected; 3], 2));
+}
+
+#[tokio::test]
+async fn jobs_follow_a_changed_partitioner_after_one_refusal() {
+    let mock = Mock::start(1, 7);
+    let producer = connect(&mock).await.producer(ProducerOptions::default()).for_jobs();
+    assert_eq!(send_job(&producer).await.unwrap(), Partitioner::Murmur2.partition_for(b"21", 7));
+    let expected = use_crc32(&mock);
+    mock.script([Fault::Refuse(Failure::new(Reason::InvalidArgument, "misplaced key").with("record", 0))]);
+    assert_eq!(send_job(&producer).await.unwrap_err().reason(), Some(Reason::InvalidArgument));
+    assert_eq!(send_job(&producer).await.unwrap(), expected);
+}
+
+#[tokio::test]
+async fn keyed_jobs_are_sent_while_all_lookups_hang() {
+    let mock = Mock::start(1, 7);
+    *mock.cluster.hung_lookups.lock() = usize::MAX;
+    let options = Options { call_timeout: Duration::from_secs(2), ..Options::default() };
+    let client = Client::connect(mock.endpoints(), options).await.unwrap();
+    let producer = client.producer(ProducerOptions::default()).for_jobs();
+    let first = send_job(&producer).await.unwrap();
+    let lookups = mock.heard("get_topic").len();
+    assert_eq!((send_job(&producer).await.unwrap(), mock.heard("get_topic").len()), (first, lookups));
 }
