@@ -14,6 +14,7 @@ from workers import settled, working
 
 import flotilla_client as fc
 from flotilla_client import aio
+from flotilla_client._worker.stack import reason_of
 
 each_place = pytest.mark.parametrize("processes", [False, True], ids=["in the worker", "in a process"])
 
@@ -21,7 +22,7 @@ each_place = pytest.mark.parametrize("processes", [False, True], ids=["in the wo
 REASONS = {
     "GeneratorExit": "GeneratorExit: own",
     "BaseException": "BaseException: own",
-    "BaseExceptionGroup": "BaseExceptionGroup: own (1 sub-exception)",
+    "BaseExceptionGroup": "BaseExceptionGroup: own [SystemExit]",
     "CancelledError": "CancelledError: own",
 }
 # The key selects the behavior of the handler. TOP is the frame of the coroutine function, if there is one.
@@ -33,9 +34,27 @@ STACKS = [
     (b"binary", b"\xff", "InvalidArgumentError: .* is not JSON: 'utf-8'.*", ["read_user", "fail", "TOP"]),
     (b"empty", None, "InvalidArgumentError: .* is not JSON: it is empty", ["read_user", "fail", "TOP"]),
     (b"cause", b"{}", "no user", ["fail", "TOP", *CAUSE]),
-    (b"group", b"{}", r"ExceptionGroup: all \(1 sub-exception\)", ["fail", "TOP", *CAUSE]),
+    (b"group", b"{}", r"ExceptionGroup: all \[KeyError: 'user'\]", ["fail", "TOP", *CAUSE]),
     (b"dependency", b"{}", "InvalidVersion: .*", ["fail", "TOP"]),
 ]
+
+
+def test_a_reason_has_the_members_of_groups_and_the_causes() -> None:
+    def caused(error: Exception, cause: Exception) -> Exception:
+        error.__cause__ = cause
+        return error
+
+    cycle = ValueError("a")
+    for error, expected in [
+        (ExceptionGroup("tasks", [OSError("refused")]), "ExceptionGroup: tasks [OSError: refused]"),
+        (
+            caused(ValueError("a"), ExceptionGroup("b", [caused(OSError("c"), KeyError()), ExceptionGroup("d", [OSError()])])),
+            "ValueError: a, caused by ExceptionGroup: b [OSError: c, caused by KeyError; ExceptionGroup: d [OSError]]",
+        ),
+        (caused(cycle, cycle), "ValueError: a, caused by ..."),
+        (ExceptionGroup("many", [OSError() for _ in range(1000)]), f"ExceptionGroup: many [{'OSError; ' * 9}991 more]"),
+    ]:
+        assert reason_of(error) == expected
 
 
 @each_api

@@ -8,7 +8,7 @@ from .._outcomes import Reject, Release, Retry
 from .._producer import HANDLER_SENDS, HandlerSends
 from .._runtime import log
 from .._types import Job
-from .stack import stack_of
+from .stack import reason_of, stack_of
 
 Handler = Callable[[Job], object]
 # The arguments of the native method `finish`.
@@ -44,7 +44,7 @@ async def handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
 
 def fail_attempt(job: Job, error: BaseException) -> Settlement:
     log.error("the handler failed for %s in attempt %d", job.address, job.attempt, exc_info=error)
-    return failure("retry", f"{type(error).__name__}: {error}", stack=stack_of(error))
+    return failure("retry", reason_of(error), stack=stack_of(error))
 
 
 async def _call(mode: Mode, handler: Handler, job: Job) -> None:

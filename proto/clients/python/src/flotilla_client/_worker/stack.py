@@ -1,15 +1,35 @@
-"""Describes where a handler has failed, compactly enough for the few bytes that a job keeps."""
+"""Describes why and where a handler has failed, compactly enough for the few bytes that a job keeps."""
 
 import sys
 from itertools import groupby
 from pathlib import PurePath
 from traceback import walk_tb
 
+_ERRORS_MAX = 10
 _FRAMES_MAX = 10
 _CAUSES_MAX = 5
 _MESSAGE_MAX = 120
 _OMITTED_PACKAGES = {*sys.stdlib_module_names, __name__.partition(".")[0]}
 _DEPENDENCY_DIRECTORIES = {"site-packages", "dist-packages"}
+
+
+def reason_of(error: BaseException) -> str:
+    """Includes the members of groups and explicit causes, as in `ExceptionGroup: tasks [OSError: refused]`."""
+    return _describe(error, [])
+
+
+def _describe(error: BaseException, shown: list[BaseException]) -> str:
+    """`shown` limits the size of the text, and ends cycles. Only the outermost message is complete."""
+    if len(shown) == _ERRORS_MAX or any(error is one for one in shown):
+        return "..."
+    text = _summary(error) if shown else _titled(error, _message(error))
+    shown.append(error)
+    if isinstance(error, BaseExceptionGroup):
+        members = [_describe(member, shown) for member in error.exceptions if len(shown) < _ERRORS_MAX]
+        if omitted := len(error.exceptions) - len(members):
+            members.append(f"{omitted} more")
+        text += f" [{'; '.join(members)}]"
+    return text if error.__cause__ is None else f"{text}, caused by {_describe(error.__cause__, shown)}"
 
 
 def stack_of(error: BaseException) -> str:
@@ -42,8 +62,15 @@ def _cause(error: BaseException) -> BaseException | None:
 
 
 def _summary(error: BaseException) -> str:
+    return _titled(error, _message(error).partition("\n")[0][:_MESSAGE_MAX])
+
+
+def _message(error: BaseException) -> str:
     try:
-        message = str(error).partition("\n")[0][:_MESSAGE_MAX]
+        return error.message if isinstance(error, BaseExceptionGroup) else str(error)
     except Exception:
-        message = ""
+        return ""
+
+
+def _titled(error: BaseException, message: str) -> str:
     return f"{type(error).__name__}: {message}" if message else type(error).__name__
