@@ -3,11 +3,9 @@
 use crate::errors::{Code, Error};
 use flotilla_broker::fetch::Isolation;
 use flotilla_broker::routes::Routes;
-use flotilla_types::{ClusterId, GroupEpoch, LogIndex, NodeId, PartitionId, Term, TopicId, TopicName};
+use flotilla_types::{ClusterId, GroupEpoch, NodeId, PartitionId, Term, TopicId, TopicName};
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
-use parking_lot::Mutex;
-use std::collections::HashMap;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -69,24 +67,12 @@ pub(crate) fn topic_id(cluster: ClusterId, uuid: Uuid) -> Option<TopicId> {
     (topic_uuid(cluster, id) == uuid).then_some(id)
 }
 
-/// Topic names by id, rebuilt when the metadata changes.
-#[derive(Default)]
-pub(crate) struct TopicIndex(Mutex<(Option<LogIndex>, HashMap<TopicId, TopicName>)>);
-
-impl TopicIndex {
-    /// `routes` must be the complete table.
-    pub fn find(&self, routes: &Routes, uuid: Uuid) -> Result<(TopicName, TopicId), Error> {
-        let mut index = self.0.lock();
-        let (version, names) = &mut *index;
-        if *version < Some(routes.version) {
-            *version = Some(routes.version);
-            *names = routes.topics.values().map(|topic| (topic.id, topic.name.clone())).collect();
-        }
-        let id = routes.cluster.and_then(|cluster| topic_id(cluster, uuid));
-        match id.and_then(|id| names.get_key_value(&id)) {
-            Some((id, name)) => Ok((name.clone(), *id)),
-            None => Err(Error::new(Code::UnknownTopicId, format!("topic id {uuid} is unknown"))),
-        }
+/// The topic that has a Kafka topic id.
+pub(crate) fn find_topic(routes: &Routes, uuid: Uuid) -> Result<(TopicName, TopicId), Error> {
+    let id = routes.cluster.and_then(|cluster| topic_id(cluster, uuid));
+    match id.and_then(|id| routes.topics.by_id(id)) {
+        Some(topic) => Ok((topic.name.clone(), topic.id)),
+        None => Err(Error::new(Code::UnknownTopicId, format!("topic id {uuid} is unknown"))),
     }
 }
 

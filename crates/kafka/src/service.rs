@@ -1,7 +1,6 @@
 //! The state that all Kafka connections of a node share.
 
 use crate::fetch_sessions::Cache;
-use crate::ids::TopicIndex;
 use crate::metrics::{Metrics, UnsupportedLabels};
 use flotilla_broker::Broker;
 use flotilla_broker::memory::requests::{Budget, SMALL_DECODED_BYTES};
@@ -43,7 +42,6 @@ pub struct Service {
     /// The memory of decoded requests with many elements, which can be a hundred times that of their frames.
     pub(crate) decoded: Budget,
     pub(crate) fetch_sessions: Cache,
-    pub(crate) topics: TopicIndex,
     pub(crate) unsupported_series: Mutex<HashSet<UnsupportedLabels>>,
 }
 
@@ -73,7 +71,6 @@ impl Service {
             budget,
             decoded,
             fetch_sessions,
-            topics: TopicIndex::default(),
             unsupported_series: Mutex::default(),
         }
     }

@@ -117,7 +117,7 @@ pub(crate) fn member_id(id: &str) -> Result<MemberId, Error> {
 }
 
 pub(crate) fn partition(call: &Call<'_>, (uuid, index): Key) -> Result<SharePartition, Error> {
-    let (topic, topic_id) = call.service.topics.find(&call.service.broker.routes(), uuid)?;
+    let (topic, topic_id) = ids::find_topic(&call.service.broker.routes(), uuid)?;
     Ok(SharePartition { topic, topic_id, partition: ids::partition(index)? })
 }
 

@@ -74,6 +74,8 @@ pub(crate) struct Desired {
     replicas: BTreeMap<ShardId, Wanted>,
     /// The controller's version, unless the round left work unfinished.
     settled_at: Option<LogIndex>,
+    /// When the limits of all active partitions were last checked.
+    configured_at: Option<Monotonic>,
 }
 
 /// Reconciles this node's shards with the desired state.
@@ -101,7 +103,8 @@ impl Reconciler {
         let Ok(serving) = self.core.serving().cloned() else { return };
         let Some(controller) = serving.host.shard(ShardId::CONTROLLER) else { return };
         let (host, own) = (&serving.host, self.core.info.id);
-        let Desired { replicas: mut wanted, settled_at } = std::mem::take(&mut *self.desired.lock());
+        let Desired { replicas: mut wanted, settled_at, mut configured_at } =
+            std::mem::take(&mut *self.desired.lock());
         let is_listed_anew = self.list_stored().await;
         let known = controller.read(|s| {
             let state = s.controller().filter(|c| c.cluster_id().is_some() && self.core.owns_replicas(c))?;
@@ -133,11 +136,19 @@ impl Reconciler {
         }
         self.start_missing(host, &wanted, changed.as_ref()).await;
         let is_clean = self.remove_unwanted(host, &controller, &wanted, changed.as_ref()).await;
-        self.configure_led(host, changed.is_none());
+        // A burst of changes starts many rounds, and leaves many shards active.
+        let now = self.core.clock.monotonic();
+        let mut visited = Vec::new();
+        if changed.is_none() || configured_at.is_none_or(|at| now.since(at) >= INTERVAL / 2) {
+            visited = if changed.is_none() { host.shards() } else { host.active_shards() };
+            configured_at = Some(now);
+        }
+        self.configure_led(host, visited);
         self.core.metrics.shards.set(host.shard_count() as i64);
         // The count includes the controller, and also reveals a replica that something else has stopped.
         let is_settled = is_clean && host.shard_count() == expected;
-        *self.desired.lock() = Desired { replicas: wanted, settled_at: is_settled.then_some(version) };
+        *self.desired.lock() =
+            Desired { replicas: wanted, settled_at: is_settled.then_some(version), configured_at };
         self.introduce_itself(&controller).await;
         self.manager.register_kafka_address().await;
     }
@@ -307,8 +318,8 @@ impl Reconciler {
         set.has_removed(ReplicaId { node: self.core.info.id, generation }).then_some(generation)
     }
 
-    /// Sets the limits of the partitions that this node leads. Unless `visits_all`, it skips those that have been idle.
-    fn configure_led(&self, host: &Arc<Host>, visits_all: bool) {
+    /// Sets the limits of the partitions that this node leads, among `shards` and those with a new leader.
+    fn configure_led(&self, host: &Arc<Host>, mut shards: Vec<Arc<Shard>>) {
         let (config, now) = (&self.core.config, self.core.clock.wall());
         let settings = |partition: &Partition| {
             // Keeps half of the places free for new producers. Those above the limit are evicted once they are idle.
@@ -321,13 +332,11 @@ impl Reconciler {
                 ..Settings::default()
             }
         };
-        let mut shards = if visits_all { host.shards() } else { host.active_shards() };
-        let elected = std::mem::take(&mut *self.core.notices.elected.lock());
-        if !visits_all {
-            shards.extend(
-                elected.into_iter().filter_map(|id| host.shard(id)).filter(|shard| shard.is_quiesced()),
-            );
+        let mut elected = std::mem::take(&mut *self.core.notices.elected.lock());
+        for shard in &shards {
+            elected.remove(&shard.id());
         }
+        shards.extend(elected.into_iter().filter_map(|id| host.shard(id)));
         for shard in shards.into_iter().filter(|shard| shard.leadership().is_leader) {
             let changed = shard.read(|state| {
                 state.partition().and_then(|of| Some(settings(of)).filter(|wanted| wanted != of.settings()))

@@ -6,7 +6,7 @@ use crate::forward::{Wire, declare_request};
 use crate::groups::status::GroupStatus;
 use crate::queue::dead_letters::owner::letter_count;
 use crate::queue::{JobCounts, STEP, StepResults, dead_letter_topic, step_of};
-use crate::routes::{Routes, TopicRoute};
+use crate::routes::TopicRoute;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, TimestampMs, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
@@ -152,10 +152,11 @@ impl Monitor {
 
     async fn overview_report(&self, request: GetQueueOverviews) -> OverviewReport {
         let (routes, mut report) = (self.routes(), OverviewReport::default());
-        let (topics, now) = (topics_by_id(&routes), self.clock.wall());
+        let now = self.clock.wall();
         for (index, (group, id)) in request.queues.iter().enumerate() {
             let mut part = Part::default();
-            for shard in topics.get(id).map(|topic| self.led_partitions(topic)).unwrap_or_default() {
+            for shard in routes.topics.by_id(*id).map(|topic| self.led_partitions(topic)).unwrap_or_default()
+            {
                 let (jobs, depth) = self.queues.jobs_here(&shard, group).await;
                 let status = self.queues.status_here(&shard, group, &depth);
                 let has_failed = status.streak.is_failing(now);
@@ -188,8 +189,4 @@ impl Monitor {
         let own = topic.partitions.iter().filter(|placed| self.who_leads(placed) == Some(self.info.id));
         own.filter_map(|placed| self.led(placed.shard)).collect()
     }
-}
-
-pub(crate) fn topics_by_id(routes: &Routes) -> BTreeMap<TopicId, &Arc<TopicRoute>> {
-    routes.topics.values().map(|topic| (topic.id, topic)).collect()
 }

@@ -36,8 +36,7 @@ impl QueueManager {
         let (is_visible, queue) = self.describe_reader(context, "queue", group, topic);
         let mut message = format!("remove {} of {queue} in topic {}", count.of("unsettled job"), topic.name);
         let receives_letters = self.read_controller(|state| {
-            let mut groups = state.queue_groups().all().values();
-            groups.any(|of| of.definition.policy.dead_letter_topic.as_ref() == Some(&topic.name))
+            state.queue_groups().with_dead_letter_topic(&topic.name).next().is_some()
         });
         if group.as_str() == topic.name.as_str()
             && receives_letters.unwrap_or(false)

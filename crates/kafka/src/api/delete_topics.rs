@@ -67,7 +67,7 @@ async fn delete_by_id(
     let broker = &call.service.broker;
     changes.start()?;
     let routes = broker.current_routes().await.map_err(|error| admin::error(&error, Code::InvalidRequest))?;
-    let (name, id) = call.service.topics.find(&routes, result.topic_id)?;
+    let (name, id) = ids::find_topic(&routes, result.topic_id)?;
     if broker.may(&call.context, Permission::Describe, &Resource::topic(name.as_str())) {
         result.name = Some(messages::TopicName(StrBytes::from_string(name.to_string())));
     }

@@ -88,7 +88,7 @@ async fn read(call: &Call<'_>, request: &FetchRequest, may_wait: bool) -> Result
     let (mut partitions, mut checks) = (Vec::with_capacity(count), Vec::with_capacity(count));
     for topic in &request.topics {
         let resolved = if call.version >= 13 {
-            service.topics.find(&service.broker.routes(), topic.topic_id).map(|(name, id)| (name, Some(id)))
+            ids::find_topic(&service.broker.routes(), topic.topic_id).map(|(name, id)| (name, Some(id)))
         } else {
             ids::topic(&topic.topic).map(|name| (name, None))
         };

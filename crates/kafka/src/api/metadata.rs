@@ -151,7 +151,7 @@ fn resolve(call: &Call<'_>, topic: &MetadataRequestTopic) -> Result<TopicName, E
         _ if call.version < 12 => {
             Err(Error::new(Code::InvalidRequest, "topic ids require version 12 of Metadata"))
         }
-        _ => call.service.topics.find(&call.service.broker.routes(), topic.topic_id).map(|(name, _)| name),
+        _ => ids::find_topic(&call.service.broker.routes(), topic.topic_id).map(|(name, _)| name),
     }
 }
 

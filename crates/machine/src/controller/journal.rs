@@ -3,7 +3,7 @@
 //! The journal is only in memory. It is not part of the replicated state, and differs between replicas.
 
 use crate::row::RowKind;
-use flotilla_types::{LogIndex, ShardId, TopicId, WriteSet};
+use flotilla_types::{GroupId, LogIndex, ShardId, TopicId, WriteSet};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Enough for a few topics of the largest size.
@@ -16,6 +16,8 @@ pub struct Changed {
     pub topics: BTreeSet<TopicId>,
     /// The shards whose placement, replica set or move has changed.
     pub shards: BTreeSet<ShardId>,
+    /// The queue groups whose record has changed.
+    pub queue_groups: BTreeSet<GroupId>,
     /// Whether a replica set, a move or the placement of a coordinator has changed.
     pub has_moves: bool,
     /// Whether a node, its state or its store has changed.
@@ -26,11 +28,12 @@ pub struct Changed {
     pub has_others: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Subject {
     Topic(TopicId),
     Partition(ShardId),
     Move(ShardId),
+    QueueGroup(GroupId),
     Node,
     Setting,
     Other,
@@ -47,6 +50,8 @@ impl Subject {
             Self::Partition(shard()?)
         } else if is(&[RowKind::PlacedCoordinator, RowKind::ReplicaSet, RowKind::ShardMove]) {
             Self::Move(shard()?)
+        } else if is(&[RowKind::QueueDefinition]) {
+            Self::QueueGroup(GroupId::new(str::from_utf8(id).ok()?).ok()?)
         } else if is(&[RowKind::Node, RowKind::NodeState, RowKind::StoreHistory]) {
             Self::Node
         } else if is(&[RowKind::Setting, RowKind::Feature]) {
@@ -104,6 +109,7 @@ impl Journal {
                     changed.shards.insert(shard);
                     changed.has_moves = true;
                 }
+                Subject::QueueGroup(ref group) => changed.queue_groups.extend([group.clone()]),
                 Subject::Node => changed.has_nodes = true,
                 Subject::Setting => changed.has_settings = true,
                 Subject::Other => changed.has_others = true,

@@ -302,7 +302,10 @@ impl Broker {
         if consumers.is_partial {
             return Err(unknown("a coordinator does not respond"));
         }
-        let mut users = self.core.read_controller(|state| other_queue_groups(state, id))?;
+        let mut users = self.core.read_controller(|state| {
+            let user = |topic: &TopicState| Some((topic.name.clone(), other_queue_group(state, id, topic)?));
+            candidates.iter().filter_map(|(topic, _)| user(topic)).collect::<BTreeMap<_, _>>()
+        })?;
         users.extend(
             consumers
                 .topics
@@ -370,21 +373,14 @@ fn was_created_for(topic: &TopicState, queue: &GroupId) -> bool {
     }
 }
 
-/// The topics that other queue groups read or store their dead letters in, each with one of these groups. The dead
-/// letters that a queue owns are its jobs, so they are deleted with it.
-fn other_queue_groups(state: &Controller, own: &GroupId) -> BTreeMap<TopicName, GroupId> {
-    let mut users = BTreeMap::new();
-    let record = state.queue_groups().all().get(own);
+/// Another queue group that reads a topic or stores its dead letters in it. The dead letters that a queue owns are its jobs, so
+/// they are deleted with it.
+fn other_queue_group(state: &Controller, own: &GroupId, topic: &TopicState) -> Option<GroupId> {
+    let record = state.queue_groups().all().get(own).filter(|_| topic.name.as_str() == own.as_str());
     let owns_letters =
         record.is_some_and(|record| record.definition.settings.owns_dead_letters == Some(true));
-    for (id, record) in state.queue_groups().all().iter().filter(|(id, _)| *id != own) {
-        for (name, _) in record.topics.keys().filter_map(|topic| state.topic_by_id(*topic)) {
-            let letters = dead_letter_topic(&record.definition.policy, name, id);
-            if !owns_letters || letters.as_str() != own.as_str() {
-                users.insert(letters, id.clone());
-            }
-            users.insert(name.clone(), id.clone());
-        }
-    }
-    users
+    let mut users = state.queue_groups_using(&topic.name).into_iter();
+    let user =
+        users.rfind(|(id, record)| *id != own && (!owns_letters || record.topics.contains_key(&topic.id)));
+    user.map(|(id, _)| id.clone())
 }

@@ -191,13 +191,7 @@ impl Broker {
     ) -> Result<QueuePage, Error> {
         loop {
             let mut page = self.queues.list_queue_groups(context, list.clone()).await?;
-            page.groups.retain_mut(|item| {
-                if self.permit_policy(context, &item.group).is_err() {
-                    (item.policy, item.warnings) = (None, Vec::new());
-                }
-                self.core.may(context, Permission::Describe, &Resource::group(item.group.as_str()))
-                    || self.reduce_to_owned_queue(context, item)
-            });
+            page.groups.retain_mut(|listed| self.reduce_listed_queue(context, listed));
             let last = page.groups.last().map(|item| item.group.as_str());
             if self.core.sees_all(context) || end_page(&mut page.next_page_token, last) {
                 return Ok(page);

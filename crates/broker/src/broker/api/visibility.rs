@@ -7,7 +7,7 @@ use crate::admin::Topic;
 use crate::broker::Broker;
 use crate::broker::needs::group;
 use crate::context::Context;
-use crate::queue::QueueGroup;
+use crate::queue::{ListedQueue, QueueGroup};
 use crate::routes::TopicRoute;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{GroupId, Permission, Resource, TopicName};
@@ -68,6 +68,15 @@ impl Broker {
     pub(super) fn permit_policy(&self, context: &Context, id: &GroupId) -> Result<(), Denied> {
         let is_worker = self.core.may(context, Permission::Read, &Resource::group(id.as_str()));
         self.core.permit(context, (!is_worker).then(|| group(Permission::DescribeConfigs, id)))
+    }
+
+    /// Returns whether the caller may see any of it.
+    pub(super) fn reduce_listed_queue(&self, context: &Context, listed: &mut ListedQueue) -> bool {
+        if self.permit_policy(context, &listed.group).is_err() {
+            (listed.policy, listed.warnings) = (None, Vec::new());
+        }
+        self.core.may(context, Permission::Describe, &Resource::group(listed.group.as_str()))
+            || self.reduce_to_owned_queue(context, listed)
     }
 
     pub(super) fn visible_queue(

@@ -5,7 +5,6 @@ use crate::admin::{self, Topic, UpdateTopic};
 use crate::broker::Broker;
 use crate::broker::needs::topic;
 use crate::context::Context;
-use crate::groups::ListGroups;
 use crate::monitor::NODE_TIMEOUT;
 use crate::placement;
 use crate::queue::ListedQueue;
@@ -151,25 +150,20 @@ impl Broker {
         Ok(found)
     }
 
-    /// The queue groups that the caller may describe. Retries while one of `topic` may be missing.
+    /// The queue groups that use a topic and that the caller may describe, and possibly others. Retries while one may be missing.
     pub(super) async fn queue_groups_for(
         &self,
         context: &Context,
         topic: &TopicName,
     ) -> Result<Vec<ListedQueue>, String> {
-        let (mut groups, mut list) = (Vec::new(), ListGroups::default());
         loop {
-            let page =
-                self.list_queue_groups(context, list.clone()).await.map_err(|error| error.to_string())?;
-            if page.unchecked.contains(topic) {
-                tokio::time::sleep(BACKOFF).await;
-                continue;
-            }
-            groups.extend(page.groups);
-            if page.next_page_token.is_empty() {
+            if let Some(mut groups) =
+                self.queues.groups_using(topic).await.map_err(|error| error.to_string())?
+            {
+                groups.retain_mut(|listed| self.reduce_listed_queue(context, listed));
                 return Ok(groups);
             }
-            list.page_token = page.next_page_token;
+            tokio::time::sleep(BACKOFF).await;
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::broker::audit::Fields;
 use crate::broker::needs::{group, topic};
 use crate::context::Context;
 use crate::forward::RequestError;
-use crate::monitor::overview::{Selected, topics_by_id};
+use crate::monitor::overview::Selected;
 use crate::monitor::{NODE_TIMEOUT, QueueOverviews, QueueResults};
 use crate::queue::{Error, JobState};
 use flotilla_types::{GroupId, Offset, PartitionId, Permission, Resource, TopicId, TopicName};
@@ -63,7 +63,7 @@ impl Broker {
             return Ok(Vec::new());
         };
         let mut groups: Vec<GroupId> = self.core.read_controller(|state| {
-            let own = state.queue_groups().all().iter().filter(|(_, record)| record.topics.contains_key(&id));
+            let own = state.queue_groups().of_topic(id).filter(|(_, record)| record.topics.contains_key(&id));
             own.map(|(group, _)| group.clone()).collect()
         })?;
         groups.retain(|id| self.core.may(context, Permission::Describe, &Resource::group(id.as_str())));
@@ -93,7 +93,6 @@ impl Broker {
         limit: usize,
     ) -> Result<Vec<Selected>, Error> {
         let routes = self.core.routes();
-        let topics = topics_by_id(&routes);
         let range = match &list.only {
             Some(only) => (Included(only), Included(only)),
             None => (list.after.as_ref().map_or(Unbounded, Excluded), Unbounded),
@@ -109,9 +108,9 @@ impl Broker {
         };
         let visible = all.into_iter().filter(|(id, _)| may(group(Permission::Describe, id)));
         let select = |(id, own): (GroupId, Vec<TopicId>)| {
-            let own = own.iter().filter_map(|id| topics.get(id));
+            let own = own.iter().filter_map(|id| routes.topics.by_id(*id));
             let own = own.filter(|route| may(topic(Permission::Describe, &route.name)));
-            (id, own.map(|route| ((*route).clone(), may(topic(Permission::Read, &route.name)))).collect())
+            (id, own.map(|route| (route.clone(), may(topic(Permission::Read, &route.name)))).collect())
         };
         Ok(visible.take(limit).map(select).collect())
     }

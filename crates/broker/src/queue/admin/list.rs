@@ -4,7 +4,7 @@ pub(crate) mod partitions;
 
 use super::warnings::{Warning, warnings};
 use crate::context::Context;
-use crate::core::of_queues;
+use crate::core::{PAGE_MAX, of_queues};
 use crate::forward::{Wire, declare_request};
 use crate::groups::status::GroupStatus;
 use crate::groups::{Filter, GroupState, ListGroups};
@@ -14,6 +14,7 @@ use crate::queue::partition::read_queue;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::LETTERS_GROUP;
 use crate::queue::{QueueManager, admin::stats};
+use flotilla_machine::controller::{Controller, GroupRecord};
 use flotilla_machine::queue::{Policy, Settings};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
@@ -47,6 +48,19 @@ pub struct ListedQueue {
 }
 
 impl ListedQueue {
+    fn of_record(state: &Controller, group: &GroupId, record: &GroupRecord, now: TimestampMs) -> Self {
+        Self {
+            group: group.clone(),
+            topics: record.topics.keys().filter_map(|id| Some(state.topic_by_id(*id)?.0.clone())).collect(),
+            is_used: false,
+            workers: 0,
+            lag: None,
+            paused_until: record.definition.paused_until.filter(|until| *until > now),
+            policy: Some((&record.definition).into()),
+            warnings: Vec::new(),
+        }
+    }
+
     /// The policy in one of its partitions.
     pub fn policy(&self) -> Option<Policy> {
         self.policy.clone().map(Policy::from)
@@ -137,6 +151,35 @@ impl QueueManager {
         Ok(page)
     }
 
+    /// At least the groups that read a topic or store their dead letters in it, without their workers. Returns `None` if
+    /// one may be missing, because neither the controller nor a partition's leader responded.
+    pub(crate) async fn groups_using(&self, topic: &TopicName) -> Result<Option<Vec<ListedQueue>>, Error> {
+        self.serving_routes()?;
+        if self.has_queue_records() && self.refresh_queue_records().await {
+            let now = self.clock.wall();
+            return Ok(Some(self.read_controller(|state| {
+                let records = state.queue_groups_using(topic).into_iter();
+                records
+                    .map(|(group, record)| ListedQueue::of_record(state, group, record, now))
+                    .collect::<Vec<_>>()
+            })?));
+        }
+        let mut groups: Vec<ListedQueue> = Vec::new();
+        loop {
+            let after = groups.last().map(|listed| listed.group.clone());
+            let (found, unchecked) =
+                self.list_in_partitions(after, PAGE_MAX, self.groups.report_timeout()).await;
+            if unchecked.contains(topic) {
+                return Ok(None);
+            }
+            let is_last = found.len() <= PAGE_MAX as usize;
+            groups.extend(found.into_values().take(PAGE_MAX as usize));
+            if is_last {
+                return Ok(Some(groups));
+            }
+        }
+    }
+
     async fn list_records(
         &self,
         after: Option<GroupId>,
@@ -150,21 +193,7 @@ impl QueueManager {
             for (group, record) in
                 records.filter(|(_, record)| !record.topics.is_empty()).take(limit as usize + 1)
             {
-                let listed = ListedQueue {
-                    group: group.clone(),
-                    topics: record
-                        .topics
-                        .keys()
-                        .filter_map(|id| Some(state.topic_by_id(*id)?.0.clone()))
-                        .collect(),
-                    is_used: false,
-                    workers: 0,
-                    lag: None,
-                    paused_until: record.definition.paused_until.filter(|until| *until > now),
-                    policy: Some((&record.definition).into()),
-                    warnings: Vec::new(),
-                };
-                found.insert(group.clone(), listed);
+                found.insert(group.clone(), ListedQueue::of_record(state, group, record, now));
             }
         })?;
         if !found.is_empty() {

@@ -8,7 +8,6 @@ use crate::admin::{self, Topic, UpdateTopic};
 use crate::context::Context;
 use crate::forward::RequestError;
 use crate::forward::{Component, Wire, declare_request};
-use crate::groups::ListGroups;
 use crate::produce::dedup;
 use crate::queue::types::names::letters_group;
 use crate::queue::{Error, QueueManager, admin::stats};
@@ -113,29 +112,20 @@ impl QueueManager {
     async fn ordered_backlog(&self, topic: &TopicName) -> Result<Option<(GroupId, bool, u64)>, Error> {
         // Waits for the partitions' leaders. Statistics of any name do that.
         self.unsettled(&letters_group()?, topic).await?;
-        let context = Context::internal();
-        let mut list = ListGroups::default();
-        loop {
-            let page = self.list_queue_groups(&context, list.clone()).await?;
-            if page.unchecked.contains(topic) {
-                return Err(Error::Unavailable(format!("a leader of {topic} did not list its queue groups")));
-            }
-            for listed in page.groups.into_iter().filter(|listed| listed.topics.contains(topic)) {
-                let found = self.get_queue_group(&context, &listed.group).await?;
-                if let Some(group) =
-                    found.filter(|group| group.policy.order_by_key || group.settings.is_unique())
-                {
-                    let records = self.unsettled(&listed.group, topic).await?;
-                    if records > 0 {
-                        return Ok(Some((listed.group, group.policy.order_by_key, records)));
-                    }
+        let Some(groups) = self.groups_using(topic).await? else {
+            return Err(Error::Unavailable(format!("a leader of {topic} did not list its queue groups")));
+        };
+        for listed in groups.into_iter().filter(|listed| listed.topics.contains(topic)) {
+            let found = self.get_queue_group(&Context::internal(), &listed.group).await?;
+            if let Some(group) = found.filter(|group| group.policy.order_by_key || group.settings.is_unique())
+            {
+                let records = self.unsettled(&listed.group, topic).await?;
+                if records > 0 {
+                    return Ok(Some((listed.group, group.policy.order_by_key, records)));
                 }
             }
-            if page.next_page_token.is_empty() {
-                return Ok(None);
-            }
-            list.page_token = page.next_page_token;
         }
+        Ok(None)
     }
 
     async fn unsettled(&self, group: &GroupId, topic: &TopicName) -> Result<u64, Error> {

@@ -18,11 +18,18 @@ use crate::queue::admin::list::visible_groups;
 use crate::queue::background::sweep::SWEEP_INTERVAL;
 use crate::queue::partition::{configure, read_queue};
 use crate::queue::types::error::Error;
+use crate::routes::Routes;
+use flotilla_machine::controller::GroupRecord;
 use flotilla_machine::queue::{Command, Definition, Queue};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Offset, ShardId, TopicId};
 use futures::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// All partitions are compared this often, and otherwise only those of the topics that have changed.
+const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
 
 declare_request! {
     struct SyncGroup { group: GroupId, shard: ShardId }
@@ -55,17 +62,37 @@ impl QueueManager {
 
     /// Covers added partitions, and those that missed a request. It sends nothing while there is no difference.
     pub(in crate::queue) async fn run_sync(&self) {
+        let (mut previous, mut pending) = (Arc::<Routes>::default(), BTreeSet::<TopicId>::new());
+        let mut compared_all_at = self.clock.monotonic();
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            let mut outdated = Vec::new();
-            for topic in self.routes().topics.values() {
-                let expected = self.expected_groups(topic.id);
-                let led = topic.partitions.iter().filter_map(|placed| self.led(placed.shard));
-                outdated.extend(
-                    led.filter(|shard| !differences(shard, &expected).is_empty())
-                        .map(|shard| (topic.id, shard)),
-                );
+            let (routes, now) = (self.routes(), self.clock.monotonic());
+            match self.changed_topics(&previous, &routes) {
+                Some(changed) if now.since(compared_all_at) < FULL_SYNC_INTERVAL => pending.extend(changed),
+                _ => {
+                    (pending, compared_all_at) =
+                        (routes.topics.values().map(|topic| topic.id).collect(), now);
+                }
             }
+            previous = routes;
+            let mut outdated = Vec::new();
+            pending.retain(|id| {
+                // The controller may have a topic that the routes lack. Its creation then counts as a change.
+                let Some(topic) = previous.topics.by_id(*id) else { return false };
+                let (expected, mut is_pending) = (self.expected_groups(*id), false);
+                for placed in &topic.partitions {
+                    match self.led(placed.shard) {
+                        Some(shard) if differences(&shard, &expected).is_empty() => {}
+                        Some(shard) => {
+                            outdated.push((*id, shard));
+                            is_pending = true;
+                        }
+                        // A leader can start to serve without a change of the routes.
+                        None => is_pending |= placed.leader.is_some_and(|(node, _)| node == self.info.id),
+                    }
+                }
+                is_pending
+            });
             for chunk in outdated.chunks(CONCURRENCY) {
                 let pending: Vec<_> =
                     chunk.iter().map(|(topic, shard)| self.sync_partition(*topic, shard)).collect();
@@ -74,6 +101,19 @@ impl QueueManager {
                 }
             }
         }
+    }
+
+    /// The topics whose partitions, leaders or groups have changed. `None` if that is unknown.
+    fn changed_topics(&self, before: &Routes, routes: &Routes) -> Option<Vec<TopicId>> {
+        let of_groups = self.read_controller(|state| {
+            let groups = state.changed_since(before.version)?.queue_groups;
+            let records = groups.iter().filter_map(|group| state.queue_groups().all().get(group));
+            Some(records.flat_map(GroupRecord::all_topics).collect::<Vec<_>>())
+        });
+        let mut topics = of_groups.ok()??;
+        let names = routes.topics.changed_since(&before.topics);
+        topics.extend(names.into_iter().filter_map(|name| Some(routes.topics.get(name)?.id)));
+        Some(topics)
     }
 
     /// On the controller's leader, completes the migrations and interrupted deletions.
@@ -85,11 +125,7 @@ impl QueueManager {
             if self.controller().is_err() || completed == version {
                 continue;
             }
-            let detaching = self.read_controller(|state| {
-                let found =
-                    state.queue_groups().all().iter().filter(|(_, record)| !record.detaching.is_empty());
-                found.map(|(group, _)| group.clone()).collect::<Vec<_>>()
-            });
+            let detaching = self.read_controller(|state| state.queue_groups().detaching().clone());
             let mut result = self.migrate_groups().await;
             for group in detaching.unwrap_or_default() {
                 result = result.and(self.finish_detach(&group).await);

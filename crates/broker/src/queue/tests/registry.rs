@@ -67,3 +67,40 @@ async fn a_partition_applies_the_changes_and_the_deletion_that_it_missed() {
     tokio::time::sleep(SOON).await;
     assert!(broker.core.read_controller(|state| state.queue_groups().all().is_empty()).unwrap());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_groups_that_use_a_topic_are_found_without_the_others() {
+    let node = Node::start(config()).await;
+    let (broker, long) = (&node.broker, "t".repeat(249));
+    let name = |text: &str| TopicName::new(text).unwrap();
+    for topic in ["orders", "orders.eu", "dead", &long] {
+        node.topic(topic, 1, TopicSettings::default()).await;
+    }
+    let declare = async |group: &str, topic: &str, letters: Option<&str>| {
+        let policy = Policy { dead_letter_topic: letters.map(name), ..Policy::default() };
+        let (group, topics) = (GroupId::new(group).unwrap(), vec![name(topic)]);
+        let default = dead_letter_topic(&Policy::default(), &topics[0], &group);
+        let update = UpdateQueue { group, topics, policy, changes: Vec::new() };
+        broker.update_queue_group(&context(), update).await.unwrap();
+        default
+    };
+    let users = async |topic: &TopicName| {
+        let groups = broker.queues.groups_using(topic).await.unwrap().unwrap();
+        groups.iter().map(|listed| listed.group.as_str()).collect::<Vec<_>>().join(" ")
+    };
+    for (topic, expected) in [
+        (declare("mail", "orders", None).await, "mail"),
+        (declare("sms", "orders.eu", None).await, "sms"),
+        (declare("a/b", "orders.eu", None).await, "a/b"),
+        (declare("long", &long, None).await, "long"),
+        (declare("audit", "orders", Some("dead")).await, ""),
+        (declare("loop", "dead", Some("dead")).await, "loop"),
+        (name("orders"), "audit mail"),
+        (name("dead"), "audit loop"),
+        (name("orders.sms.dlq"), ""),
+    ] {
+        assert_eq!(users(&topic).await, expected, "{topic}");
+    }
+    broker.delete_queue_group(&context(), &GroupId::new("audit").unwrap(), true).await.unwrap();
+    assert_eq!([users(&name("dead")).await, users(&name("orders")).await], ["loop", "mail"]);
+}
