@@ -41,13 +41,7 @@ fn join(group: String, member: String) -> HeartbeatRequest {
 }
 
 fn spent(cluster: &Cluster) -> Vec<Duration> {
-    let of = |pid: u32| {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("it runs");
-        let times = stat.rsplit(')').next().expect("fields").split_whitespace().skip(11).take(2);
-        // In hundredths of a second.
-        Duration::from_millis(times.map(|time| time.parse::<u64>().expect("a number")).sum::<u64>() * 10)
-    };
-    cluster.nodes.iter().map(|node| of(node.pid().expect("it runs"))).collect()
+    cluster.nodes.iter().map(|node| node.cpu_time()).collect()
 }
 
 /// Per node, in percent of a core.

@@ -64,6 +64,7 @@ mod pause;
 mod produce;
 mod profiles;
 mod queue_commands;
+mod queue_cost;
 mod queue_deposed;
 mod queue_groups;
 mod queue_job_commands;

@@ -153,6 +153,14 @@ impl Node {
         self.child = Some(child::start(&mut command));
     }
 
+    /// The CPU time of the running process, with a resolution of 10 ms.
+    pub fn cpu_time(&self) -> Duration {
+        let pid = self.pid().expect("it runs");
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("it runs");
+        let times = stat.rsplit(')').next().expect("fields").split_whitespace().skip(11).take(2);
+        Duration::from_millis(times.map(|time| time.parse::<u64>().expect("a number")).sum::<u64>() * 10)
+    }
+
     /// The process id of what runs.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
