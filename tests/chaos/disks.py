@@ -6,9 +6,11 @@ It needs root, confluent-kafka, and `benches` in PYTHONPATH. FLOTILLA_TEST_SECON
 """
 
 import http.client
+import itertools
 import json
 import os
 import re
+import signal
 import struct
 import subprocess
 import threading
@@ -216,23 +218,47 @@ def hung_syncs(build: Build) -> None:
     hang(build, Disk(syncs_hang=True))
 
 
-def lagging(build: Build) -> None:
-    """A node with a slow disk is far behind in one topic, and another node stops. The other topics get leaders."""
+def stop_beside_backlog(build: Build, leader_ids: list[int], is_graceful: bool) -> None:
+    """The last node writes 2 MiB/s, and these nodes lead a topic that gets 19 MiB/s. Then the leader of another topic stops."""
     with logged_run() as run:
         disks = SlowDisks(run, build)
         cluster = disks.cluster
-        topic, other = cluster.create_topic(6), cluster.create_topic(6)
-        for partition in range(6):
-            output_of(cluster.command("cluster", "transfer-leader", topic, partition, "--to", SURVIVORS[0] + 1))
+        topic, other = cluster.create_topic(6), cluster.create_topic(1)
+        for partition, leader in zip(range(6), itertools.cycle(leader_ids), strict=False):
+            output_of(cluster.command("cluster", "transfer-leader", topic, partition, "--to", leader))
+        output_of(cluster.command("cluster", "transfer-leader", other, 0, "--to", VICTIM_ID))
         disks.set(Disk(2 * MIB), SURVIVORS[1])
-        cluster.bench("produce", topic, "--size", RECORD_BYTES, "-n", 12_800, "-d", "2m", rate=500)
-        cluster.kill(VICTIM)
+        started = time.monotonic()
+        cluster.bench("produce", topic, "--size", RECORD_BYTES, "-n", 18_000, "-d", "3m", rate=1200)
+        queued = cluster.metric("flotilla_store_queue_bytes", nodes=[SURVIVORS[1]])
+        print(f"  the load of 15 s took {time.monotonic() - started:.1f} s, and left {queued / MIB:.1f} MiB in the queue")
+        assert SURVIVORS[1] + 1 not in cluster.leader_ids(topic)
+        cluster.processes[VICTIM].send_signal(signal.SIGTERM if is_graceful else signal.SIGKILL)
+        wait_for("the exit", lambda: cluster.processes[VICTIM].poll() is not None, interval=0.05)
+        assert wait_for("a write to the other topic", lambda: "offset" in send(cluster, other, SURVIVORS[0])) < 5
 
-        def is_available() -> bool:
-            has_leaders = all(leader not in (0, VICTIM_ID) for leader, _ in leaders(cluster, [other]).values())
-            return has_leaders and writes_all(cluster, other, SURVIVORS[0], timeout=10)
 
-        assert wait_for("writes to the other topic", is_available) < 30
+def lagging(build: Build) -> None:
+    """A node with a slow disk is far behind in one topic, and another node is killed. The other topics continue."""
+    stop_beside_backlog(build, [SURVIVORS[0] + 1], is_graceful=False)
+
+
+def lagging_leader(build: Build) -> None:
+    """The same if the slow node leads some of that topic's partitions, and the other node gets SIGTERM."""
+    stop_beside_backlog(build, [node + 1 for node in NODES], is_graceful=True)
+
+
+def hung_stop(build: Build) -> None:
+    """A node whose syncs do not return gets SIGTERM, and exits before a supervisor would kill it."""
+    with logged_run() as run:
+        disks = SlowDisks(run, build)
+        cluster = disks.cluster
+        topic = cluster.create_topic(len(NODES))
+        disks.set(Disk(syncs_hang=True), VICTIM)
+        cluster.processes[VICTIM].terminate()
+        assert wait_for("the exit", lambda: cluster.processes[VICTIM].poll() is not None) < 25
+        assert cluster.processes[VICTIM].returncode == 70
+        assert wait_for("writes", lambda: writes_all(cluster, topic, SURVIVORS[0])) < 5
 
 
 def full(build: Build) -> None:
@@ -266,4 +292,4 @@ def full(build: Build) -> None:
 
 
 if __name__ == "__main__":
-    run_cases(__doc__, [bandwidth, kafka, syncs, cpu, hung_reads, hung_syncs, lagging, full])
+    run_cases(__doc__, [bandwidth, kafka, syncs, cpu, hung_reads, hung_syncs, hung_stop, lagging, lagging_leader, full])

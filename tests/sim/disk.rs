@@ -350,8 +350,8 @@ impl Store for Mounted {
         }
     }
 
-    fn reserve(&self, bytes: usize) -> Pin<Box<dyn Future<Output = Permit> + Send + '_>> {
-        self.disk.store.reserve(bytes)
+    fn reserve(&self, shard: ShardId, bytes: usize) -> Pin<Box<dyn Future<Output = Permit> + Send + '_>> {
+        self.disk.store.reserve(shard, bytes)
     }
 
     fn log(

@@ -154,7 +154,7 @@ impl Applier {
         let index = changes.index.clone();
         let membership = encode_stored_membership(&replica.membership.lock());
         let write = Write::Apply { shard: replica.shard, changes, applied: last, membership, checkpoint };
-        let permit = replica.store.reserve(write.weight()).await;
+        let permit = replica.log.reserve(write.weight()).await;
         let stored = replica.clone();
         replica.store.submit(
             write,
@@ -282,7 +282,7 @@ impl RaftStateMachine<Types> for Applier {
             rows: checkpoint.rows,
             checkpoint: snapshot,
         };
-        let permit = replica.store.reserve(write.weight()).await;
+        let permit = replica.log.reserve(write.weight()).await;
         let (done, wait) = oneshot::channel();
         replica.store.submit(
             write,

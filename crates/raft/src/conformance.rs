@@ -128,8 +128,8 @@ impl Store for Gapped {
         }
         self.store.submit(write, done);
     }
-    fn reserve(&self, bytes: usize) -> Pin<Box<dyn Future<Output = Permit> + Send + '_>> {
-        self.store.reserve(bytes)
+    fn reserve(&self, shard: ShardId, bytes: usize) -> Pin<Box<dyn Future<Output = Permit> + Send + '_>> {
+        self.store.reserve(shard, bytes)
     }
     fn log(&self, shard: ShardId, range: Range<LogIndex>, max: usize) -> Result<Vec<LogRow>, ReadError> {
         self.store.log(shard, range, max)

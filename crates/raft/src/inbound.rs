@@ -195,8 +195,9 @@ impl Host {
                 Some(Ok(result)) => Answer::Append(result.map_err(Into::into)),
                 Some(Err(_)) | None => Answer::Refused(Refusal::Stopped),
             };
-            // If the disks of a majority are behind, the leader's lease expires and it rejects writes as overloaded.
-            shard.log.wait_for_sync().await;
+            // If the disks of a majority are behind, the leader's lease expires and it rejects writes as overloaded. Syncs
+            // that are only slow must not delay the response, because read barriers wait for it.
+            shard.log.wait_if_behind(links.config.stall_timeout()).await;
             links.answer(from, shard.id(), call, answer).await;
         });
     }

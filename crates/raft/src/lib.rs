@@ -19,8 +19,8 @@
 //! - A leader rejects writes if its last quorum acknowledgement is older than its lease, so an idle leader first renews it.
 //!   If a follower has the whole log and supports the leader, the response to that heartbeat is generated locally.
 //! - Each replica has its own timers. They are off, except for a sole voter and during a transfer.
-//! - A follower would acknowledge a heartbeat before earlier entries are synced. That response is delayed, so that a leader
-//!   with a slow majority loses its lease and rejects writes as overloaded.
+//! - A follower would acknowledge a heartbeat before earlier entries are synced. That response is delayed if they have waited
+//!   for seconds, so that a leader with such a majority loses its lease and rejects writes as overloaded.
 //! - A change of one voter takes one step, and only a larger change uses joint consensus.
 //! - The deadline of a network call is the heartbeat interval.
 //! - `ReadIndex` can succeed on a delayed response (see `lease`).
@@ -48,6 +48,7 @@
 //!   their leader (`tests/liveness.rs`).
 //! - A node with stalled data connections, request threads or disk loses its leaders, unless all nodes are equally slow
 //!   (`tests/stalls.rs`).
+//! - A backlog on a slow disk delays neither the elections nor the writes of other shards (`tests/slow_disks.rs`).
 //! - Quiescing a shard changes no leader, term or data (`tests/quiesce.rs`).
 //! - A replica starts empty at most once, only the first generation initializes a shard, and no frame for another
 //!   generation reaches consensus (`tests/generations.rs`).
@@ -63,6 +64,7 @@ pub mod config;
 #[cfg(test)]
 mod conformance;
 pub mod cut;
+mod disk_lag;
 mod divergence;
 mod election;
 mod encoding;

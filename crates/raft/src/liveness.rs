@@ -128,7 +128,6 @@ impl Host {
         self.links.claims.lock().set_members(&peers);
         self.links.spaces.lock().set_members(&peers);
         let load = self.store.load();
-        self.intake.backlogs.adapt(load);
         let mut detector = self.links.detector.lock();
         detector.record_disk(load.oldest_operation);
         let changes = detector.tick(self.links.now(), &peers, |peer| self.intake.backlogs.is_full(peer));

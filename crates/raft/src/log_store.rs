@@ -9,17 +9,19 @@ use crate::encoding::{
 };
 use crate::error::BrokenCause;
 use crate::health::{APPLY_RETRY_MAX, Health};
+use crate::lease::InProgress;
 use crate::liveness::support::Support;
 use crate::recent::{Budget, Recent};
 use crate::spans::{Spans, TimedEntries};
 use crate::types::{Data, Entry, LogId, Types, Vote, from_raft, raft_id, to_raft};
 use bytes::Bytes;
-use flotilla_store::{EntryKind, LogRow, ReadError, Store, Write, WriteError};
-use flotilla_types::{Generation, LogIndex, Mutant, Offset, ReplicaId, ShardId, planted};
+use flotilla_store::{EntryKind, LogRow, Permit, ReadError, Store, Write, WriteError};
+use flotilla_types::{Generation, LogIndex, Monotonic, Mutant, Offset, ReplicaId, ShardId, planted};
 use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
@@ -51,6 +53,7 @@ struct Inner {
     read_max_bytes: usize,
     state: Mutex<State>,
     append_completed: Notify,
+    reservations: InProgress,
 }
 
 #[derive(Debug)]
@@ -67,8 +70,9 @@ struct State {
     restored: Option<u64>,
     /// Index rows below this offset point to entries up to this index.
     index_floor: Option<(u64, Offset)>,
-    /// The number of appends that were submitted to the store, and of those that it has completed.
-    appends: (u64, u64),
+    /// When each append was submitted that the store has not completed.
+    unsynced: VecDeque<Monotonic>,
+    completed_appends: u64,
 }
 
 /// Limits of the cache and of one read.
@@ -106,7 +110,8 @@ impl LogStore {
             transferred_term: None,
             restored: marks.applied.map(|applied| applied.id.index.0),
             index_floor: None,
-            appends: (0, 0),
+            unsynced: VecDeque::new(),
+            completed_appends: 0,
         };
         let read_max_bytes = limits.read_max_bytes;
         let state = Mutex::new(state);
@@ -119,6 +124,7 @@ impl LogStore {
             read_max_bytes,
             state,
             append_completed: Notify::new(),
+            reservations: InProgress::default(),
         });
         Ok(Self { inner, replicated_from: None, support: None })
     }
@@ -173,12 +179,29 @@ impl LogStore {
         self.inner.state.lock().vote
     }
 
-    /// Waits until the store has completed all earlier appends.
-    pub async fn wait_for_sync(&self) {
-        let (submitted, _) = self.inner.state.lock().appends;
+    /// Waits for capacity in the store's queue.
+    pub async fn reserve(&self, bytes: usize) -> Permit {
+        let _waiting = self.inner.reservations.enter();
+        self.inner.store.reserve(self.inner.shard, bytes).await
+    }
+
+    /// Whether an append or the applier is waiting for that capacity.
+    pub fn waits_for_disk(&self) -> bool {
+        self.inner.reservations.any()
+    }
+
+    /// Waits until the store has completed all earlier appends, if one of them has been unsynced for `lag`.
+    pub async fn wait_if_behind(&self, lag: Duration) {
+        let submitted = {
+            let state = self.inner.state.lock();
+            if state.unsynced.front().is_none_or(|at| self.inner.spans.now().since(*at) < lag) {
+                return;
+            }
+            state.completed_appends + state.unsynced.len() as u64
+        };
         loop {
             let completed = self.inner.append_completed.notified();
-            if self.inner.state.lock().appends.1 >= submitted {
+            if self.inner.state.lock().completed_appends >= submitted {
                 return;
             }
             completed.await;
@@ -208,7 +231,9 @@ impl LogStore {
 
     /// The same, when the shard is being quiesced.
     pub fn shrink(&self) {
-        self.inner.state.lock().recent.shrink();
+        let mut state = self.inner.state.lock();
+        state.recent.shrink();
+        state.unsynced.shrink_to_fit();
     }
 
     /// Entries of `from..to`, from memory or disk: about `max_bytes`, but at least one if there is any.
@@ -421,14 +446,15 @@ impl RaftLogStorage<Types> for LogStore {
             callback.io_completed(Ok(()));
             return Ok(());
         };
-        let followed = TimedEntries::of(&entries, self.inner.spans.now());
+        let now = self.inner.spans.now();
+        let followed = TimedEntries::of(&entries, now);
         // The one place where a slow disk slows consensus down: the bytes in flight to it are bounded.
-        let permit = self.inner.store.reserve(rows.iter().map(LogRow::weight).sum()).await;
+        let permit = self.reserve(rows.iter().map(LogRow::weight).sum()).await;
         {
             let mut state = self.inner.state.lock();
             entries.into_iter().for_each(|entry| state.recent.push(entry));
             state.last = Some(last);
-            state.appends.0 += 1;
+            state.unsynced.push_back(now);
         }
         let log = self.clone();
         let mut callback = Some(callback);
@@ -450,7 +476,10 @@ impl RaftLogStorage<Types> for LogStore {
                         state.recent.synced(last.index);
                     }
                 }
-                log.inner.state.lock().appends.1 += 1;
+                let mut state = log.inner.state.lock();
+                state.unsynced.pop_front();
+                state.completed_appends += 1;
+                drop(state);
                 log.inner.append_completed.notify_waiters();
                 let is_superseded = result.as_ref().is_ok_and(|written| written.superseded);
                 match callback {

@@ -155,7 +155,7 @@ pub(crate) struct Peer {
     network: Network,
     to: ReplicaId,
     /// Heartbeats overtake entries on the way, so that the leader of a busy shard is not taken for dead. They
-    /// do not overtake a slow disk: a follower answers once everything before is synced. If a majority is
+    /// do not overtake a disk that is seconds behind: that follower responds once it has synced. If a majority is
     /// late, the leader's lease expires, and it refuses commands as
     /// [`Overloaded`](crate::ProposeError::Overloaded).
     lane: Lane,

@@ -1,5 +1,6 @@
 //! The timed work of all shards on a node. It visits only those that are not [quiesced](crate::quiesce).
 
+use crate::disk_lag::DiskWaits;
 use crate::host::Host;
 use crate::shard::Shard;
 use std::sync::atomic::Ordering;
@@ -34,10 +35,13 @@ impl Host {
         });
         let host = Arc::downgrade(self);
         self.runtime.spawn(async move {
+            let mut waits = DiskWaits::new();
             loop {
                 tokio::time::sleep(period).await;
                 let Some(host) = running(&host) else { return };
-                if !host.is_working(host.links.node) {
+                if host.is_working(host.links.node) {
+                    host.hand_over_slowed_leaders(&mut waits).await;
+                } else {
                     // The node's links work, so it remains a follower.
                     host.hand_over(&|node| host.links.detector.lock().is_better_off(node)).await;
                 }

@@ -121,7 +121,17 @@ impl Host {
     /// The observer chooses the successors. Returns the number of completed transfers.
     #[crate::boxed]
     pub async fn hand_over(&self, is_target: &(dyn Fn(NodeId) -> bool + Sync)) -> usize {
-        let mut led = self.shards();
+        self.hand_over_shards(self.shards(), is_target).await
+    }
+
+    /// The same for those among these shards that this node leads.
+    #[crate::boxed]
+    pub(crate) async fn hand_over_shards(
+        &self,
+        shards: Vec<Arc<Shard>>,
+        is_target: &(dyn Fn(NodeId) -> bool + Sync),
+    ) -> usize {
+        let mut led = shards;
         led.retain(|shard| shard.leads());
         // If the time runs out, the partitions with the oldest records are the ones that wait for an election.
         led.sort_by_cached_key(|shard| {

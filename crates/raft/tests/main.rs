@@ -24,6 +24,7 @@ mod quiesce;
 mod recovery;
 mod replicas;
 mod restart;
+mod slow_disks;
 mod snapshots;
 mod stalls;
 mod stopping;

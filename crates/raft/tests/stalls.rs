@@ -84,7 +84,7 @@ async fn a_leader_whose_core_waits_for_its_disk_is_replaced_if_the_disk_hangs() 
         let cluster = Cluster::start(3, Config::default()).await;
         cluster.start_shard(SHARD, &[1, 2, 3]).await;
         cluster.append(SHARD, b"first").await;
-        let _whole_write_queue = cluster.nodes[&LEADER].store.reserve(1 << 30).await;
+        let _whole_write_queue = cluster.nodes[&LEADER].store.reserve(SHARD, 1 << 30).await;
         hanging.iter().for_each(|id| cluster.stores[&NodeId(*id)].set_hanging(true));
         let shard = cluster.shard(LEADER, SHARD);
         let _waiting = shard.propose(command(b"x"), "x".into());

@@ -15,22 +15,31 @@ const SYNCS: u32 = 2;
 const TRANSFER_TIME: Duration = Duration::from_millis(50);
 const LATENCY_FACTOR: u32 = 4;
 
+/// The size of the next commit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limit {
+    pub bytes: usize,
+    /// The limit has fallen to its minimum, so a full commit may take much longer than [`TRANSFER_TIME`].
+    pub is_slow: bool,
+}
+
 #[derive(Debug)]
 pub(crate) struct CommitSize {
     limit: usize,
     max: usize,
+    /// The last commit would have lowered the limit by more than half.
+    was_far_too_slow: bool,
     /// Follows the faster of the recent small syncs, because the slower ones may have waited for a busy disk or CPU.
     latency: Option<Duration>,
 }
 
 impl CommitSize {
     pub fn new(max: usize) -> Self {
-        Self { limit: max, max, latency: None }
+        Self { limit: max, max, was_far_too_slow: false, latency: None }
     }
 
-    /// The bytes that the next commit may have.
-    pub fn limit(&self) -> usize {
-        self.limit
+    pub fn limit(&self) -> Limit {
+        Limit { bytes: self.limit, is_slow: self.lowered_limit() == Some(BYTES_MIN) }
     }
 
     /// The limit, while the disk's bandwidth keeps it below the maximum.
@@ -60,8 +69,14 @@ impl CommitSize {
         let transfer = took.saturating_sub(latency);
         let fitting = bytes as u128 * allowed.as_micros() / transfer.as_micros().max(1);
         let fitting = usize::try_from(fitting).unwrap_or(usize::MAX);
-        // One slow commit may be a stall, so it at most halves the limit.
-        let lowest = if transfer > allowed { self.limit / 2 } else { self.limit };
+        // One slow commit may be a stall, so it at most halves the limit. A second one in a row shows the bandwidth.
+        let is_far_too_slow = transfer > allowed && fitting < self.limit / 2;
+        let is_repeated = std::mem::replace(&mut self.was_far_too_slow, is_far_too_slow);
+        let lowest = match (transfer > allowed, is_repeated) {
+            (false, _) => self.limit,
+            (true, false) => self.limit / 2,
+            (true, true) => 0,
+        };
         self.limit = fitting.max(lowest).max(BYTES_MIN).min(self.max);
     }
 }
@@ -91,6 +106,12 @@ mod tests {
             ("a small commit stalls", 16_384, 1, vec![(100, 900, 16_384)]),
             ("a large commit stalls", 16_384, 1, vec![(16_384, 900, 8192), (8192, 12, 16_384)]),
             ("low bandwidth", 16_384, 1, vec![(16_384, 202, 8192), (8192, 102, 4096), (4096, 52, 4096)]),
+            (
+                "the bandwidth collapses",
+                16_384,
+                1,
+                vec![(1024, 500, 8192), (8192, 4000, 1024), (1024, 3, 16_384)],
+            ),
             ("very low bandwidth", 2048, 1, vec![(2048, 900, 1024), (1024, 450, 1024), (1000, 27, 2000)]),
             ("a maximum below the minimum", 64, 1, vec![(4096, 900, 64), (4096, 1, 64)]),
         ] {
@@ -99,7 +120,7 @@ mod tests {
             size.record_sync(1 << 20, Duration::from_secs(9));
             for (kib, ms, expected) in commits {
                 size.record_commit(kib << 10, Duration::from_millis(ms));
-                assert_eq!(size.limit(), expected << 10, "{case}: {kib} KiB in {ms} ms");
+                assert_eq!(size.limit().bytes, expected << 10, "{case}: {kib} KiB in {ms} ms");
             }
         }
     }

@@ -26,15 +26,16 @@ pub struct Config {
     #[setting(default = "256MiB")]
     pub wal_max_bytes: ByteSize,
     /// Maximum size of one commit. While the disk needs more than 50 ms for a commit, in addition to the fsync latency,
-    /// commits shrink, down to 1MiB. A single larger write is still one commit. At least 64KiB.
+    /// commits shrink, down to 1MiB. An entry is never split. At least 64KiB.
     #[setting(default = "16MiB")]
     pub commit_max_bytes: ByteSize,
     /// A commit with at least this many payload bytes writes them directly to segment files. They are then written once
     /// instead of twice, at the cost of two fsyncs instead of one. 0 applies this to all commits.
     #[setting(default = "128KiB", advanced)]
     pub segment_from_bytes: ByteSize,
-    /// Maximum bytes queued for the log writer. Appends block when the queue is full. At least 1MiB, and no less than
-    /// the maximum batch size.
+    /// Maximum bytes queued for the log writer. While commits shrink, the limit is four of them. Appends block when the
+    /// queue is full, except those of shards with at most 64KiB in it. At least 1MiB, and no less than the maximum batch
+    /// size.
     #[setting(default = "64MiB")]
     pub queue_max_bytes: ByteSize,
     /// The process exits if an fsync or another disk operation takes longer, so that other nodes take over and a

@@ -1,5 +1,6 @@
 //! The interface of a store. It is implemented by the database, for servers, and in memory, for simulations.
 
+use crate::budget::Permit;
 use crate::chunks::Chunks;
 use crate::error::{ReadError, WriteError};
 use crate::identity::Identity;
@@ -23,13 +24,13 @@ pub trait Store: Send + Sync + Debug + 'static {
     /// The feature level that the disk format allows.
     fn level(&self) -> &Arc<NodeLevel>;
 
-    /// Queues a write and returns. The order of calls is the order on disk. `done` is called once, possibly
-    /// before this returns.
+    /// Queues a write and returns. A shard's writes reach the disk in the order of the calls, and after all
+    /// earlier writes of the controller. `done` is called once, possibly before this returns.
     fn submit(&self, write: Write, done: Done);
 
-    /// Waits until `bytes` more may be queued. Keep the [`Permit`] until the write is done: move it into
+    /// Waits until the shard may queue `bytes` more. Keep the [`Permit`] until the write is done: move it into
     /// `done`. Appends reserve first; small writes need not.
-    fn reserve(&self, bytes: usize) -> Pin<Box<dyn Future<Output = Permit> + Send + '_>>;
+    fn reserve(&self, shard: ShardId, bytes: usize) -> Pin<Box<dyn Future<Output = Permit> + Send + '_>>;
 
     /// Entries of `range`, without a hole, from its start (or from the log's first entry if that is later):
     /// about `max_bytes`, but at least one. A hole or a changed bit is an error.
@@ -167,18 +168,4 @@ pub struct DiskLoad {
     pub base_latency: Duration,
     /// The size to which the disk's bandwidth limits a commit. `None` if only the configuration limits it.
     pub commit_bytes: Option<usize>,
-}
-
-/// The right to queue some bytes. Dropping it gives it back.
-#[derive(Debug)]
-pub struct Permit(
-    #[expect(dead_code, reason = "held to be dropped")] Option<tokio::sync::OwnedSemaphorePermit>,
-);
-
-impl Permit {
-    /// Waits for `bytes`, or for the whole budget `of` if that is less.
-    pub(crate) async fn wait(budget: Arc<tokio::sync::Semaphore>, bytes: usize, of: usize) -> Self {
-        let bytes = u32::try_from(bytes.min(of)).unwrap_or(u32::MAX);
-        Self(budget.acquire_many_owned(bytes).await.ok())
-    }
 }

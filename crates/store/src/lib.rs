@@ -1,7 +1,7 @@
 //! What is on disk.
 //!
 //! A node has one store, through which all its shards write: many small writes of many shards become one
-//! batch and one sync, in the order of submission. Votes and log rows are synced before they are reported as
+//! batch and one sync, and each shard's keep their order. Votes and log rows are synced before they are reported as
 //! written. The rows of applied commands are not, because the log can replay them. If a store has lost
 //! acknowledged writes, the next start detects that and does not use it.
 //!
@@ -28,10 +28,10 @@ pub mod aside;
 #[cfg(feature = "rocks")]
 mod ballast;
 pub mod bucket;
+mod budget;
 #[cfg(feature = "rocks")]
 mod checks;
 pub mod chunks;
-#[cfg(feature = "rocks")]
 mod commit_size;
 pub mod config;
 #[cfg(feature = "rocks")]
@@ -79,6 +79,7 @@ mod rocks;
 mod rows;
 #[cfg(feature = "rocks")]
 pub mod savepoint;
+mod schedule;
 #[cfg(feature = "rocks")]
 mod segments;
 #[cfg(feature = "rocks")]
@@ -94,13 +95,12 @@ mod watchdog;
 pub mod write;
 
 pub use bucket::{Bucket, BucketError, MemoryBucket, PutMode};
+pub use budget::Permit;
 pub use chunks::{ChunkCopy, ChunkError, ChunkReader, ChunkWriter, Chunks};
 pub use config::{BACKGROUND_JOBS, Config};
 pub use error::{OpenError, ReadError, WriteError};
 pub use identity::Identity;
-pub use interface::{
-    Applied, DiskLoad, DiskUsage, Permit, Purged, ReplicaRecord, ShardMarks, Store, VisitRow,
-};
+pub use interface::{Applied, DiskLoad, DiskUsage, Purged, ReplicaRecord, ShardMarks, Store, VisitRow};
 pub use level::{NodeLevel, RaiseError};
 #[cfg(feature = "rocks")]
 pub use log_writer::OnFatal;

@@ -1,7 +1,7 @@
 //! The one thread that writes: many small writes of all shards become one batch and one sync.
 //!
 //! 1. Wait for an urgent write, or until a deferrable one has waited long enough.
-//! 2. Take the waiting writes, in order, up to the [`CommitSize`].
+//! 2. Take the waiting writes up to the [`CommitSize`], as the [schedule](crate::schedule) orders them.
 //! 3. Check each against its shard's [`Tails`], and add it to one batch with the batch's number. If they have much
 //!    payload, that goes to a segment, written and synced before the batch.
 //! 4. Write the batch; sync it if any of its writes needs that.
@@ -10,8 +10,9 @@
 //! If step 4 fails, nothing is written any more. It is unknown whether the batch is on disk, and after a
 //! failed sync the kernel may report the next one as successful (measured).
 
+use crate::budget::Budget;
 use crate::chunks::directory::ChunkDirectory;
-use crate::commit_size::CommitSize;
+use crate::commit_size::{CommitSize, Limit};
 use crate::error::{ReadError, WriteError};
 use crate::fault::{Faults, Sync};
 use crate::interface::ReplicaRecord;
@@ -20,12 +21,13 @@ use crate::marker::MarkerWriter;
 use crate::metrics::Metrics;
 use crate::preallocation::Preallocation;
 use crate::presence::Presence;
-use crate::queue::{Job, Queue};
+use crate::queue::Queue;
 use crate::reader::{self, family};
 use crate::reclaim::Work;
 use crate::rows::{
     applied, batch_number, checkpoint, family, index, job, part, purged, replica, state, vote,
 };
+use crate::schedule::{Commit, Job};
 use crate::segments::Appender;
 use crate::sync_latency::SyncLatency;
 use crate::tails::Tails;
@@ -86,6 +88,7 @@ pub(crate) struct LogWriter {
     pub work: Arc<Work>,
     pub chunks: ChunkDirectory,
     pub commit_size: Arc<Mutex<CommitSize>>,
+    pub budget: Arc<Budget>,
     pub faults: Arc<Faults>,
     pub clock: Arc<dyn Clock>,
     pub metrics: Metrics,
@@ -100,8 +103,8 @@ impl LogWriter {
     /// is synced, or `None` if writing failed.
     pub fn run(mut self) -> Option<u64> {
         let watchdog = Arc::clone(&self.watchdog);
-        while let Some(jobs) = self.queue.take(self.commit_limit()) {
-            match watchdog.watch("a sync", || self.commit(&jobs)) {
+        while let Some(Commit { jobs, is_express }) = self.queue.take(self.commit_limit()) {
+            match watchdog.watch("a sync", || self.commit(&jobs, is_express)) {
                 Ok((written, log_bytes, synced)) => {
                     let superseded = superseded(&jobs);
                     for (job, superseded) in jobs.into_iter().zip(superseded) {
@@ -131,12 +134,12 @@ impl LogWriter {
         }
     }
 
-    fn commit_limit(&self) -> usize {
+    fn commit_limit(&self) -> Limit {
         self.commit_size.lock().limit()
     }
 
     /// Also returns how many bytes the commit took of the write-ahead log, and whether it was synced.
-    fn commit(&mut self, jobs: &[Job]) -> Result<(Written, usize, bool), String> {
+    fn commit(&mut self, jobs: &[Job], is_express: bool) -> Result<(Written, usize, bool), String> {
         let taken = self.clock.monotonic();
         self.sync_latency.start(taken);
         let weight: usize = jobs.iter().map(|job| job.write.weight()).sum();
@@ -174,10 +177,13 @@ impl LogWriter {
         let started = self.clock.monotonic();
         self.write(batch, sync)?;
         let synced = self.clock.monotonic();
-        self.sync_latency.finish(synced, sync);
+        // Express commits would hide a slow disk from the health checks.
+        self.sync_latency.finish(synced, sync && !is_express);
         self.log.segments().table().written(sync);
         if sync {
             self.commit_size.lock().record_commit(weight, synced.since(taken));
+            let commit_bytes = self.commit_size.lock().lowered_limit();
+            self.budget.adapt(commit_bytes);
             self.presence.check()?;
             self.marker.synced(self.number);
             self.synced_batch.store(self.number, Ordering::Release);

@@ -1,12 +1,14 @@
 //! A store in memory, for simulations: it forgets what was not synced when its machine loses power.
 
 mod chunks;
+mod slow_disk;
 mod tables;
 
+use crate::budget::{Budget, Permit};
 use crate::chunks::Chunks;
 use crate::error::{ReadError, WriteError};
 use crate::identity::Identity;
-use crate::interface::{DiskLoad, DiskUsage, Permit, ShardMarks, Store, VisitRow};
+use crate::interface::{DiskLoad, DiskUsage, ShardMarks, Store, VisitRow};
 use crate::level::NodeLevel;
 use crate::tails::Tails;
 use crate::write::{Done, LogRow, Write, Written};
@@ -20,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tables::Tables;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 
 /// Bytes that [`Store::reserve`] grants, as the database does by default.
 const QUEUE_MAX_BYTES: usize = 64 << 20;
@@ -33,7 +35,7 @@ pub struct MemoryStore {
     manual: bool,
     /// Shared by the clones of one handle, see [`MemoryStore::reopen`].
     is_abandoned: Arc<AtomicBool>,
-    budget: Arc<Semaphore>,
+    budget: Arc<Budget>,
     queued: Arc<Notify>,
     inner: Arc<Mutex<Inner>>,
 }
@@ -71,6 +73,8 @@ struct Inner {
     disk_bytes: Option<u64>,
     sync_latency: Duration,
     load: DiskLoad,
+    /// See [`MemoryStore::run_slow_disk`].
+    has_slow_disk: bool,
 }
 
 impl std::fmt::Debug for Inner {
@@ -91,7 +95,7 @@ impl MemoryStore {
             level: NodeLevel::in_memory(LevelRange::SUPPORTED, identity.level()),
             manual: false,
             is_abandoned: Arc::default(),
-            budget: Arc::new(Semaphore::new(QUEUE_MAX_BYTES)),
+            budget: Budget::new(QUEUE_MAX_BYTES),
             queued: Arc::default(),
             inner: Arc::default(),
         }
@@ -317,8 +321,9 @@ impl Store for MemoryStore {
             return;
         }
         inner.queue.push_back((write, done));
+        let is_manual = self.manual || inner.has_slow_disk;
         drop(inner);
-        if self.manual {
+        if is_manual {
             self.queued.notify_waiters();
             self.queued.notify_one();
         } else {
@@ -326,8 +331,8 @@ impl Store for MemoryStore {
         }
     }
 
-    fn reserve(&self, bytes: usize) -> Pin<Box<dyn Future<Output = Permit> + Send + '_>> {
-        Box::pin(Permit::wait(Arc::clone(&self.budget), bytes, QUEUE_MAX_BYTES))
+    fn reserve(&self, shard: ShardId, bytes: usize) -> Pin<Box<dyn Future<Output = Permit> + Send + '_>> {
+        Box::pin(Arc::clone(&self.budget).reserve(shard, bytes))
     }
 
     fn log(

@@ -1,11 +1,12 @@
-//! The queue of the log writer: in order and bounded. Deferrable writes wait for company, but not for long.
+//! The queue of the log writer. It is bounded, and deferrable writes linger in it briefly.
 
+use crate::commit_size::Limit;
 use crate::error::WriteError;
 use crate::metrics::Metrics;
+use crate::schedule::{Commit, Job, Schedule};
 use crate::write::{Done, Write};
 use flotilla_types::{Clock, Monotonic};
 use parking_lot::{Condvar, Mutex};
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,13 +19,6 @@ const BYTES_SLACK: usize = 4;
 /// Larger writes do not count for that limit, which a single one could reach. Their senders bound their number.
 const LARGE_WRITE_BYTES: usize = 9 << 20;
 
-pub(crate) struct Job {
-    pub write: Write,
-    pub done: Done,
-    /// When it was submitted.
-    pub queued: Monotonic,
-}
-
 pub(crate) struct Queue {
     state: Mutex<State>,
     changed: Condvar,
@@ -36,11 +30,8 @@ pub(crate) struct Queue {
 
 #[derive(Default)]
 struct State {
-    jobs: VecDeque<Job>,
-    bytes: usize,
-    /// Number of `jobs` that are not deferrable.
-    urgent: usize,
-    /// When the oldest of `jobs` was submitted, if it is deferrable.
+    schedule: Schedule,
+    /// When the oldest write was submitted, if it is deferrable.
     since: Monotonic,
     /// The writer wakes by itself within `apply_wait_max`: a deferrable write need not wake it.
     looks_again: bool,
@@ -71,33 +62,31 @@ impl Queue {
         let mut state = self.state.lock();
         // Writes of applied commands are never refused for want of room. They have reserved it, and if one
         // were missing, the next would leave a state that no other replica has.
+        let (jobs, queued_bytes) = (state.schedule.jobs(), state.schedule.bytes());
         let counted = || {
-            state
-                .jobs
-                .iter()
+            jobs.iter()
                 .map(|job| job.write.weight())
                 .filter(|bytes| *bytes <= LARGE_WRITE_BYTES)
                 .sum::<usize>()
         };
         let full = !deferrable
-            && (state.jobs.len() >= WRITES_MAX
-                || (state.bytes >= self.bytes_max && counted() >= self.bytes_max));
-        let refused = state.stopped.clone().or_else(|| {
-            full.then_some(WriteError::QueueFull { queued: state.jobs.len(), queued_bytes: state.bytes })
-        });
+            && (jobs.len() >= WRITES_MAX || (queued_bytes >= self.bytes_max && counted() >= self.bytes_max));
+        let refused = state
+            .stopped
+            .clone()
+            .or_else(|| full.then_some(WriteError::QueueFull { queued: jobs.len(), queued_bytes }));
+        let was_empty = jobs.is_empty();
         if let Some(error) = refused {
             drop(state);
             done(Err(error));
             return;
         }
-        let wake = !deferrable || (state.jobs.is_empty() && !state.looks_again);
+        let wake = !deferrable || (was_empty && !state.looks_again);
         let queued = self.clock.monotonic();
-        if state.jobs.is_empty() {
+        if was_empty {
             state.since = queued;
         }
-        state.bytes += write.weight();
-        state.urgent += usize::from(!deferrable);
-        state.jobs.push_back(Job { write, done, queued });
+        state.schedule.push(Job { write, done, queued });
         self.show(&state);
         drop(state);
         if wake {
@@ -105,12 +94,11 @@ impl Queue {
         }
     }
 
-    /// Waits for the next commit's writes: about `bytes`, but at least one write. `None` once there will be
-    /// no more.
-    pub fn take(&self, bytes: usize) -> Option<Vec<Job>> {
+    /// Waits for the next commit. `None` once there will be no more.
+    pub fn take(&self, limit: Limit) -> Option<Commit> {
         let mut state = self.state.lock();
         loop {
-            if state.jobs.is_empty() {
+            if state.schedule.jobs().is_empty() {
                 if state.stopped.is_some() {
                     return None;
                 }
@@ -123,28 +111,19 @@ impl Queue {
                 continue;
             }
             let waited = self.clock.monotonic().since(state.since);
-            let ready = state.urgent > 0 || state.bytes >= bytes || state.stopped.is_some();
+            let ready = state.schedule.has_urgent()
+                || state.schedule.bytes() >= limit.bytes
+                || state.stopped.is_some();
             if ready || waited >= self.apply_wait_max {
                 break;
             }
             self.changed.wait_for(&mut state, self.apply_wait_max.saturating_sub(waited));
         }
-        let mut jobs = Vec::new();
-        let mut taken = 0;
-        while let Some(job) = state.jobs.pop_front() {
-            taken += job.write.weight();
-            state.urgent -= usize::from(!job.write.is_deferrable());
-            jobs.push(job);
-            let next = state.jobs.front().map_or(0, |job| job.write.weight());
-            if taken + next > bytes {
-                break;
-            }
-        }
-        state.bytes -= taken;
+        let commit = state.schedule.take(limit);
         state.since = self.clock.monotonic();
         state.looks_again = true;
         self.show(&state);
-        Some(jobs)
+        Some(commit)
     }
 
     /// Accepts no more writes. Waiting ones are still written.
@@ -161,8 +140,7 @@ impl Queue {
         if first {
             state.stopped = Some(WriteError::Failed(why.into()));
         }
-        let jobs = std::mem::take(&mut state.jobs).into();
-        (state.bytes, state.urgent) = (0, 0);
+        let jobs = state.schedule.take_all();
         self.show(&state);
         self.changed.notify_all();
         (first, jobs)
@@ -174,8 +152,8 @@ impl Queue {
     }
 
     fn show(&self, state: &State) {
-        self.metrics.queue_writes.set(state.jobs.len() as i64);
-        self.metrics.queue_bytes.set(state.bytes as i64);
+        self.metrics.queue_writes.set(state.schedule.jobs().len() as i64);
+        self.metrics.queue_bytes.set(state.schedule.bytes() as i64);
     }
 }
 
@@ -183,8 +161,8 @@ impl std::fmt::Debug for Queue {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let state = self.state.lock();
         f.debug_struct("Queue")
-            .field("writes", &state.jobs.len())
-            .field("bytes", &state.bytes)
+            .field("writes", &state.schedule.jobs().len())
+            .field("bytes", &state.schedule.bytes())
             .field("stopped", &state.stopped)
             .finish_non_exhaustive()
     }
@@ -213,8 +191,8 @@ mod tests {
         let queue = Queue::new(1 << 20, Duration::from_millis(5), clock, Metrics::default());
         std::thread::scope(|scope| {
             let writer = scope.spawn(|| {
-                let taken = std::iter::from_fn(|| queue.take(1 << 20));
-                taken.map(|jobs| jobs.len()).sum::<usize>()
+                let taken = std::iter::from_fn(|| queue.take(Limit { bytes: 1 << 20, is_slow: false }));
+                taken.map(|commit| commit.jobs.len()).sum::<usize>()
             });
             for number in 0..20 {
                 // Every other write comes after the writer has looked in vain and sleeps.
@@ -222,7 +200,7 @@ mod tests {
                     std::thread::yield_now();
                 }
                 queue.push(deferrable(number), Box::new(|_| ()));
-                while !queue.state.lock().jobs.is_empty() {
+                while !queue.state.lock().schedule.jobs().is_empty() {
                     std::thread::yield_now();
                 }
             }

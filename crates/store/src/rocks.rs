@@ -8,6 +8,7 @@
 //! | `store-compact` | compactions after purges, and merges of small files | when stopped by `close`, or when a write fails |
 //! | `store-watchdog` | detects a disk operation that hangs | when stopped by `close`, or when one hangs |
 
+use crate::budget::{Budget, Permit};
 use crate::chunks::Chunks;
 use crate::chunks::directory::ChunkDirectory;
 use crate::commit_size::CommitSize;
@@ -18,7 +19,7 @@ use crate::disk::Disk;
 use crate::error::{OpenError, ReadError, WriteError};
 use crate::fault::Faults;
 use crate::identity::Identity;
-use crate::interface::{DiskLoad, DiskUsage, Permit, ReplicaRecord, ShardMarks, Store};
+use crate::interface::{DiskLoad, DiskUsage, ReplicaRecord, ShardMarks, Store};
 use crate::level::NodeLevel;
 use crate::log_rows::LogRows;
 use crate::log_writer::{Breaker, LogWriter, OnFatal};
@@ -45,7 +46,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 
 /// The watchdog times a scan in steps of this many rows, because a scrub reads millions of rows at once.
 const SCAN_STEP_ROWS: u64 = 256;
@@ -60,8 +60,7 @@ pub struct RocksStore {
     log: Arc<LogRows>,
     chunks: ChunkDirectory,
     queue: Arc<Queue>,
-    budget: Arc<Semaphore>,
-    queue_max_bytes: usize,
+    budget: Arc<Budget>,
     marker: Arc<MarkerWriter>,
     work: Arc<Work>,
     sync_latency: Arc<SyncLatency>,
@@ -156,6 +155,7 @@ impl RocksStore {
         let synced_batch = Arc::new(AtomicU64::new(0));
         let sync_latency = Arc::new(SyncLatency::new(Arc::clone(&clock)));
         let commit_size = Arc::new(Mutex::new(CommitSize::new(config.commit_max_bytes.get())));
+        let budget = Budget::new(queue_max_bytes);
         let writer = LogWriter {
             db: Arc::clone(&db),
             log: Arc::clone(&log),
@@ -170,6 +170,7 @@ impl RocksStore {
             work: Arc::clone(&work),
             chunks: chunks.clone(),
             commit_size: Arc::clone(&commit_size),
+            budget: Arc::clone(&budget),
             faults,
             clock: Arc::clone(&clock),
             metrics: metrics.clone(),
@@ -225,8 +226,7 @@ impl RocksStore {
             log,
             chunks,
             queue,
-            budget: Arc::new(Semaphore::new(queue_max_bytes)),
-            queue_max_bytes,
+            budget,
             marker,
             work,
             sync_latency,
@@ -343,8 +343,8 @@ impl Store for RocksStore {
         self.queue.push(write, done);
     }
 
-    fn reserve(&self, bytes: usize) -> Pin<Box<dyn Future<Output = Permit> + Send + '_>> {
-        Box::pin(Permit::wait(Arc::clone(&self.budget), bytes, self.queue_max_bytes))
+    fn reserve(&self, shard: ShardId, bytes: usize) -> Pin<Box<dyn Future<Output = Permit> + Send + '_>> {
+        Box::pin(Arc::clone(&self.budget).reserve(shard, bytes))
     }
 
     fn log(

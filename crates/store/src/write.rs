@@ -50,11 +50,11 @@ impl LogRow {
     }
 }
 
-/// A write. Writes take effect in the order of [`submit`](crate::Store::submit), on disk as well.
+/// A write. The writes of a shard take effect in the order of [`submit`](crate::Store::submit), on disk as well.
 #[derive(Clone, Debug)]
 pub enum Write {
     /// Adds entries that continue the shard's log without a hole; the first index of a new log is 0 or 1.
-    /// Synced.
+    /// Synced. Not atomic: a crash may keep only its first entries.
     Append {
         shard: ShardId,
         /// In index order, without a hole.
@@ -247,6 +247,6 @@ pub struct Written {
     pub superseded: bool,
 }
 
-/// Called with the result of a write: on the writer's thread, in submission order. Must not block. After an
+/// Called with the result of a write: on the writer's thread, in the order of the writes. Must not block. After an
 /// error the outcome is unknown: the write may be there after a restart.
 pub type Done = Box<dyn FnOnce(Result<Written, WriteError>) + Send>;

@@ -154,7 +154,7 @@ pub(super) fn chunk_error(partition: &str, chunk: &Chunk, error: BucketError) ->
 
 /// Waits until a write is durable. A deferrable one is only queued, and becomes durable with the next write.
 pub(super) async fn write(store: &dyn Store, write: Write) -> Result<(), Error> {
-    let (permit, (done, result)) = (store.reserve(write.weight()).await, oneshot::channel());
+    let (permit, (done, result)) = (store.reserve(write.shard(), write.weight()).await, oneshot::channel());
     let is_deferrable = write.is_deferrable();
     store.submit(
         write,

@@ -138,7 +138,7 @@ impl Repairer {
         };
         let store = &self.serving()?.store;
         let write = Write::Repair { shard, row, precondition };
-        let permit = store.reserve(write.weight()).await;
+        let permit = store.reserve(shard, write.weight()).await;
         let (sender, written) = oneshot::channel();
         store.submit(
             write,

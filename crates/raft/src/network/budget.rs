@@ -1,7 +1,7 @@
 //! Limits the entries in flight to a peer whose disk is slow.
 //!
-//! The peer accepts only [two commits](crate::inbound) of entries at a time. The rest would wait on the connection, ahead of
-//! the small requests of every other shard, including the controller's. It waits here instead, in arrival order.
+//! Further entries would time out, or fill the peer's [backlog](crate::inbound) and wait on the connection, ahead of the small
+//! requests of every other shard. They wait here instead, in arrival order.
 
 use flotilla_types::NodeId;
 use parking_lot::Mutex;
@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Each stream may have this much in flight outside the budget.
 pub(super) const FREE_BYTES: usize = 64 << 10;
-/// The two commits that the peer accepts, and one in transit.
+/// The commit that the peer is writing, the next one, and one in transit.
 const COMMITS: usize = 3;
 /// The size of a budget changes with the disk's bandwidth, so it is divided into a fixed number of shares.
 const SHARES: usize = 1 << 16;

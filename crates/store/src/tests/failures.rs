@@ -188,11 +188,11 @@ fn a_snapshot_is_installed_whole_or_not_at_all() {
 async fn a_reservation_waits_for_room() {
     let home = tempfile::tempdir().unwrap();
     let store = create(home.path());
-    let all = store.reserve(usize::MAX).await;
-    let waiting = tokio::time::timeout(Duration::from_millis(20), store.reserve(1)).await;
+    let all = store.reserve(SHARD, usize::MAX).await;
+    let waiting = tokio::time::timeout(Duration::from_millis(20), store.reserve(SHARD, 1)).await;
     assert!(waiting.is_err());
     drop(all);
-    store.reserve(1).await;
+    store.reserve(SHARD, 1).await;
 }
 
 #[test]

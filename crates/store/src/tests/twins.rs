@@ -231,11 +231,10 @@ proptest! {
 fn compare(path: &Path, config: &Config, steps: &[Step]) -> Result<(), TestCaseError> {
     let mut rocks = open_with(path, config);
     let memory = MemoryStore::new(*rocks.identity());
-    let mut last_done: Option<std::sync::mpsc::Receiver<Result<(), WriteError>>> = None;
+    let mut pending: Vec<std::sync::mpsc::Receiver<Result<(), WriteError>>> = Vec::new();
     for (number, step) in steps.iter().enumerate() {
         if matches!(step, Step::Restart) {
-            // Writes complete in order, so the last one's result stands for all.
-            last_done.take().map_or(Ok(()), |done| done.recv().unwrap()).unwrap();
+            pending.drain(..).for_each(|done| done.recv().unwrap().unwrap());
             same(&rocks, &memory)?;
             drop(rocks);
             rocks = open_with(path, config);
@@ -252,10 +251,10 @@ fn compare(path: &Path, config: &Config, steps: &[Step]) -> Result<(), TestCaseE
             // Nothing else of the shard may be submitted before its removal is done.
             tell.recv().unwrap().unwrap();
         } else {
-            last_done = Some(tell);
+            pending.push(tell);
         }
     }
-    if let Some(done) = last_done {
+    for done in pending {
         done.recv().unwrap().unwrap();
     }
     same(&rocks, &memory)
