@@ -5,7 +5,7 @@ use crate::exit;
 use crate::node::{Node, ReadConfig, StartError, Startup, restore};
 use crate::output;
 use crate::reload;
-use crate::shutdown::Signals;
+use crate::shutdown::{DISK_TIMEOUT, Signals};
 use crate::systemd;
 use crate::telemetry::{Levels, escape};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -356,10 +356,14 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
         is_restart = true;
     };
     tracing::info!("{name}: stopping; a second signal exits immediately");
+    let disk_hangs = node.disk_hangs();
     tokio::select! {
         () = node.stop() => {
             tracing::info!("stopped");
             exit::CLEAN
+        }
+        () = disk_hangs => {
+            exit::fatal(&format!("the disk is unresponsive: an operation has taken {DISK_TIMEOUT:?} during the shutdown"))
         }
         name = signals.next() => {
             tracing::warn!("{name} again: exiting without transferring leadership");

@@ -131,6 +131,11 @@ impl Node {
         &self.phases
     }
 
+    /// Returns when the disk hangs, so that [`Node::stop`] cannot complete.
+    pub fn disk_hangs(&self) -> impl Future<Output = ()> + use<> {
+        crate::shutdown::disk_hangs(self.store.as_ref().map(Arc::downgrade))
+    }
+
     /// Stops: not ready any more, answers in flight come, leadership goes to others, connections close, the
     /// store leaves an exact marker.
     pub async fn stop(mut self) {

@@ -1,7 +1,16 @@
 //! When to stop: the first SIGTERM or SIGINT asks, the second one ends the process at once.
 
+use flotilla_broker::store::Store;
+use std::sync::Weak;
+use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
+
+/// A stopping node waits this long for one disk operation. Its leaders have moved by then, and a supervisor would kill it
+/// before `store.sync_timeout`.
+pub const DISK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The checks are counted instead of the time, so that a pause of the process is not taken for a hung disk.
+const DISK_CHECKS: u32 = 20;
 
 /// How far the node is on its way from start to end. Only ever moves forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,9 +79,38 @@ impl Signals {
     }
 }
 
+/// Returns once one disk operation has run for [`DISK_TIMEOUT`] since the call.
+pub async fn disk_hangs(store: Option<Weak<dyn Store>>) {
+    let (mut oldest, mut checks) = (None, 0);
+    while checks < DISK_CHECKS {
+        tokio::time::sleep(DISK_TIMEOUT / DISK_CHECKS).await;
+        let found = store.as_ref().and_then(Weak::upgrade).and_then(|store| store.load().oldest_operation);
+        checks = if found.is_some() && found == oldest { checks + 1 } else { 0 };
+        oldest = found;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use flotilla_broker::store::{Identity, MemoryStore};
+    use flotilla_types::{ClusterId, NodeId};
+    use std::sync::Arc;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_disk_that_hangs_ends_a_shutdown() {
+        for (hang_seconds, is_ended) in [(0, false), (9, false), (11, true)] {
+            let memory = MemoryStore::new(Identity::new(ClusterId::from_number(1), NodeId(1)));
+            let store: Arc<dyn Store> = Arc::new(memory.clone());
+            let hang = async {
+                memory.set_hanging(true);
+                tokio::time::sleep(Duration::from_secs(hang_seconds)).await;
+                memory.set_hanging(false);
+            };
+            let watch = tokio::time::timeout(10 * DISK_TIMEOUT, disk_hangs(Some(Arc::downgrade(&store))));
+            assert_eq!(tokio::join!(hang, watch).1.is_ok(), is_ended, "{hang_seconds} s");
+        }
+    }
 
     #[tokio::test]
     async fn phases_only_move_forward() {
