@@ -379,7 +379,7 @@ impl Admin {
             }
             tokio::time::sleep(REPLAY_POLL).await;
         };
-        match self.outcome_of(id, proposal).await? {
+        match self.outcome_of(&shard, proposal).await? {
             Applied::Trimmed { log_start } => {
                 self.report_dropped(&shard, &trim, DropCause::Trim);
                 Ok(Trimmed { log_start })

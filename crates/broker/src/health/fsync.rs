@@ -1,4 +1,4 @@
-//! The health check `fsync_latency`: no disk hangs or is much slower than the others.
+//! The health check `fsync_latency`: no disk hangs, is very slow, or is much slower than the others.
 
 use super::{Check, Kind, Status, check, listed};
 use crate::core::control::reports::NodeReport;
@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 /// A disk is slow from this latency, if that is also [`SLOW_FACTOR`] times that of another node.
 const SLOW_MS: u64 = 250;
 const SLOW_FACTOR: u64 = 5;
-/// From this latency, a disk is reported regardless of the others.
+/// From this latency, a disk is reported regardless of the others, because votes and forwarded requests start to time out.
+const VERY_SLOW_MS: u64 = 1_000;
 const HUNG_MS: u64 = 5_000;
 
 const FSYNC_LATENCY: Kind = Kind {
@@ -19,7 +20,7 @@ const FSYNC_LATENCY: Kind = Kind {
 pub(super) fn check_fsync(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let latencies = || reports.values().filter_map(|report| Some((report.node, report.sync_latency_ms?)));
     let fastest = latencies().map(|(_, ms)| ms).min().unwrap_or(0);
-    let limit = fastest.saturating_mul(SLOW_FACTOR).clamp(SLOW_MS, HUNG_MS);
+    let limit = fastest.saturating_mul(SLOW_FACTOR).clamp(SLOW_MS, VERY_SLOW_MS);
     let lines: Vec<String> = latencies()
         .filter(|(_, ms)| *ms >= limit)
         .map(|(node, ms)| match ms {

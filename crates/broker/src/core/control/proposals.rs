@@ -41,14 +41,21 @@ impl Core {
 
     /// Proposes a command, and waits up to `forward_timeout` for its outcome.
     pub(crate) async fn outcome(&self, shard: &Shard, command: Entry) -> Result<Applied, Error> {
-        self.outcome_of(shard.id(), shard.propose(command, bytes::Bytes::new())).await
+        self.outcome_of(shard, shard.propose(command, bytes::Bytes::new())).await
     }
 
-    pub(crate) async fn outcome_of(&self, shard: ShardId, proposal: Proposal) -> Result<Applied, Error> {
-        match tokio::time::timeout(self.config.forward_timeout, proposal).await {
-            Ok(Ok(outcome)) => Ok(outcome),
-            Ok(Err(error)) => Err(self.propose_error(shard, error)),
-            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
+    /// An isolated leader may never learn the outcome, so the wait ends while the caller has time to retry elsewhere.
+    pub(crate) async fn outcome_of(&self, shard: &Shard, proposal: Proposal) -> Result<Applied, Error> {
+        let mut leadership = shard.watch_leadership();
+        let is_isolated = async { leadership.wait_for(|now| now.is_isolated).await.is_ok() };
+        tokio::select! {
+            biased;
+            result = tokio::time::timeout(self.config.forward_timeout, proposal) => match result {
+                Ok(Ok(outcome)) => Ok(outcome),
+                Ok(Err(error)) => Err(self.propose_error(shard.id(), error)),
+                Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
+            },
+            true = is_isolated => Err(Error::outcome_unknown("the leader has lost its majority or its disk")),
         }
     }
 

@@ -6,8 +6,9 @@ use crate::health::{Check, Health, ISOLATION, Status};
 use crate::produce::{self, Answer};
 use crate::testing::{Cluster, batch, context, create, create_on};
 use flotilla_raft::Fault;
-use flotilla_types::{LevelRange, NodeId, PartitionId, TopicName};
+use flotilla_types::{LevelRange, NodeId, PartitionId, ShardId, TopicName};
 use futures::FutureExt;
+use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -191,6 +192,51 @@ async fn a_partition_without_commits_and_a_hung_disk_are_named() {
     let (written, ()) = tokio::join!(write(cluster.broker(FAULTY)), observe);
     written.expect("a leader that is not isolated keeps waiting");
     assert_eq!(check(&cluster, "commits").await.partitions, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn disks_that_are_all_very_slow_are_reported() {
+    let cluster = start().await;
+    for (latency_ms, status) in [(500, Status::Healthy), (1200, Status::Degraded)] {
+        for node in cluster.ids() {
+            cluster.store(node).set_sync_latency(Duration::from_millis(latency_ms));
+        }
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(check(&cluster, "fsync_latency").await.status, status, "{latency_ms} ms");
+    }
+}
+
+/// An idle disk's hang shows only with the first write, so the controller moves during the requests.
+#[tokio::test(start_paused = true)]
+async fn topics_are_created_while_the_disk_of_the_controller_hangs() {
+    let cluster = start().await;
+    let hung = cluster.broker(VIEWER).core.controller_leader().unwrap();
+    let (core, cluster) = (&cluster.broker(hung).core, &cluster);
+    let controller = core.led(ShardId::CONTROLLER).unwrap();
+    let creations = (0..60).map(|number: u32| async move {
+        sleep(Duration::from_secs(10) + number * Duration::from_millis(80)).await;
+        let wanted =
+            CreateTopic { partition_count: 1, replication_factor: 3, ..create(&format!("t{number}")) };
+        let result = cluster.broker(NodeId(number % 3 + 1)).create_topic(&context(), wanted).await;
+        assert!(result.is_ok(), "topic {number}, with the disk of node {hung}: {result:?}");
+    });
+    // This command has passed its checks before the transfer. The old leader waits for its vote, and never processes it.
+    let late_command = async {
+        let leads = |broker: &Arc<Broker>| {
+            broker.core.info.id != hung && broker.core.led(ShardId::CONTROLLER).is_some()
+        };
+        while !cluster.brokers().any(leads) {
+            sleep(Duration::from_millis(1)).await;
+        }
+        let outcome = core.outcome(&controller, flotilla_machine::Command::Checkpoint { now: 0 });
+        let outcome = tokio::time::timeout(Duration::from_secs(1), outcome).await;
+        assert!(matches!(outcome, Ok(Err(_))), "{outcome:?}");
+    };
+    tokio::select! {
+        biased;
+        () = cluster.store(hung).run_slow_disk(Duration::from_secs(3600), 1 << 30) => {}
+        _ = async { tokio::join!(join_all(creations), late_command) } => {}
+    }
 }
 
 /// The new leader reports before the transfer, and the old one after it.
