@@ -72,9 +72,15 @@ fn trim_all() -> Vec<Trim> {
     vec![Trim { topic: orders(), partition: PartitionId(0), before: None }]
 }
 
-/// Tries a change of each kind of shard.
 async fn assert_frozen(site: &Site, job: &Delivery) {
-    let (broker, group) = (site.broker(), GroupId::new("billing").unwrap());
+    for node in site.cluster.ids() {
+        assert_frozen_at(site, node, job).await;
+    }
+}
+
+/// Tries a change of each kind of shard. `node` forwards those whose shard it does not lead.
+async fn assert_frozen_at(site: &Site, node: NodeId, job: &Delivery) {
+    let (broker, group) = (site.cluster.broker(node), GroupId::new("billing").unwrap());
     let offsets = vec![offset_commit("orders", 0, 1)];
     let commit = CommitOffsets { group, member: None, number: 0, transaction: None, offsets };
     let init =
@@ -89,6 +95,7 @@ async fn assert_frozen(site: &Site, job: &Delivery) {
         ("trim", broker.trim(&context(), trim_all()).await.unwrap().remove(0).failure),
     ] {
         assert!(failure.message.contains("the cluster is retired"), "{change}: {failure:?}");
+        assert!(failure.metadata.contains(&("read_only", "retired".to_owned())), "{change}: {failure:?}");
     }
     let health = broker.health(&context()).await.unwrap();
     assert_eq!((health.status, health.checks.last().unwrap().name), (Status::Unhealthy, "retirement"));
