@@ -26,6 +26,7 @@ mod late;
 mod leaders;
 mod leases;
 mod limits;
+mod model;
 mod order;
 mod parked;
 mod passed;

@@ -22,7 +22,7 @@ pub(super) async fn get(node: &Node, offset: u64) -> Job {
     node.broker.get_job(&context(), &group(), &topic(), (PartitionId(0), Offset(offset))).await.unwrap()
 }
 
-async fn list(node: &Node, mut list: ListJobs) -> Vec<u64> {
+pub(super) async fn list(node: &Node, mut list: ListJobs) -> Vec<u64> {
     let mut found = Vec::new();
     loop {
         let page = node.broker.list_jobs(&context(), &group(), &topic(), &list).await.unwrap();
