@@ -59,7 +59,15 @@ impl Reader {
         };
         let (offset, timestamp, leader_epoch) = result.as_ref().copied().unwrap_or((None, None, Term(0)));
         let (topic, partition) = (query.topic.clone(), query.partition);
-        Found { topic, partition, offset, timestamp, leader_epoch, error: result.err() }
+        Found {
+            topic,
+            partition,
+            offset,
+            timestamp,
+            leader_epoch,
+            skipped: Default::default(),
+            error: result.err(),
+        }
     }
 
     async fn try_lookup(
