@@ -70,7 +70,7 @@ impl Budget {
     /// `commit_bytes` is as in [`DiskLoad`](crate::DiskLoad).
     pub fn adapt(self: &Arc<Self>, commit_bytes: Option<usize>) {
         self.update(|state| {
-            state.limit = commit_bytes.map_or(state.max, |bytes| state.max.min(COMMITS * bytes))
+            state.limit = commit_bytes.map_or(state.max, |bytes| state.max.min(COMMITS * bytes));
         });
     }
 
