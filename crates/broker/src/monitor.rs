@@ -6,6 +6,7 @@
 mod access;
 mod cache;
 pub(crate) mod lag;
+pub(crate) mod letters;
 pub(crate) mod overview;
 pub(crate) mod queues;
 pub(crate) mod rates;
@@ -56,6 +57,7 @@ pub(crate) const HANDLERS: &[Handler<Monitor>] = &[
     Handler::of::<transactions::GetTransactionReport>(),
     Handler::of::<lag::GetLagReport>(),
     Handler::of::<queues::GetQueueReport>(),
+    Handler::of::<letters::CountLetters>(),
     Handler::of::<overview::GetQueueOverviews>(),
     Handler::of::<results::GetQueueResults>(),
     Handler::of::<traces::FindAppend>(),
@@ -76,6 +78,7 @@ pub(crate) struct Monitor {
     lag_invalidations: AtomicU64,
     received_steps: Mutex<rates::ReceivedSteps>,
     append_times: Times,
+    letter_scans: letters::Scans,
 }
 
 impl Monitor {
@@ -97,6 +100,7 @@ impl Monitor {
             lag_invalidations: AtomicU64::new(0),
             received_steps: Mutex::default(),
             append_times: Times::default(),
+            letter_scans: Mutex::default(),
         }
     }
 }

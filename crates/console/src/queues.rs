@@ -3,6 +3,7 @@
 mod canary;
 mod create;
 mod depth;
+pub(crate) mod discarded;
 mod edit;
 mod fields;
 pub(crate) mod job;

@@ -41,7 +41,7 @@ pub struct QueueOverview {
     pub paused_until: Option<TimestampMs>,
     /// Its unsettled jobs.
     pub jobs: JobCounts,
-    /// Its dead letters, and those of other groups that use the same dead-letter topic.
+    /// Its dead letters. An upper bound while the leader of a shared dead-letter topic has not read all of them.
     pub dead: u64,
     /// The longest time for which an unsettled job has been due.
     pub oldest_age: Option<Duration>,
@@ -99,11 +99,12 @@ impl Monitor {
         let (routes, now) = (self.routes(), self.clock.wall());
         let definitions: Vec<_> =
             selected.iter().map(|(group, _)| self.queue_record(group).definition).collect();
-        let stores: Vec<BTreeSet<TopicName>> = (selected.iter().zip(&definitions))
+        let stores: Vec<Vec<(TopicName, TopicName)>> = (selected.iter().zip(&definitions))
             .map(|((group, topics), definition)| {
-                let names =
-                    topics.iter().map(|(topic, _)| dead_letter_topic(&definition.policy, &topic.name, group));
-                names.filter(|name| routes.topics.contains_key(name)).collect()
+                let names = topics.iter().map(|(topic, _)| {
+                    (topic.name.clone(), dead_letter_topic(&definition.policy, &topic.name, group))
+                });
+                names.filter(|(_, name)| routes.topics.contains_key(name)).collect()
             })
             .collect();
         let pairs = selected
@@ -111,7 +112,7 @@ impl Monitor {
             .flat_map(|(group, topics)| topics.iter().map(|(topic, _)| (group.clone(), topic.id)));
         let request = GetQueueOverviews {
             queues: pairs.collect(),
-            letter_topics: stores.iter().flatten().cloned().collect(),
+            letter_topics: stores.iter().flatten().map(|(_, name)| name.clone()).collect(),
             first: step_of(now) - RATE_STEPS,
         };
         let minutes = (now - request.first * STEP.as_millis() as i64) as f64 / 60_000.0;
@@ -125,10 +126,12 @@ impl Monitor {
             }
             letters.extend(report.letters);
         }
+        let letters = self.letters_by_queue(letters).await;
         let (mut parts, mut queues) = (parts.into_iter(), Vec::with_capacity(selected.len()));
         for (((group, topics), definition), stores) in selected.into_iter().zip(definitions).zip(stores) {
-            let (mut all, mut is_partial) =
-                (Part::default(), stores.iter().any(|name| !letters.contains_key(name)));
+            let dead: Vec<_> =
+                stores.iter().map(|(source, name)| letters.count(name, &group, source)).collect();
+            let (mut all, mut is_partial) = (Part::default(), dead.contains(&None));
             for ((topic, may_read), part) in topics.iter().zip(&mut parts) {
                 is_partial |= part.partitions < topic.partitions.len();
                 all.add(Part { last_error: part.last_error.filter(|_| *may_read), ..part });
@@ -139,7 +142,7 @@ impl Monitor {
                 status: all.status,
                 paused_until: definition.paused_until.filter(|until| *until > now),
                 jobs: all.jobs,
-                dead: stores.iter().filter_map(|name| letters.get(name)).sum(),
+                dead: dead.into_iter().flatten().sum(),
                 oldest_age: all.oldest_age,
                 completed_per_minute: all.recent.completed as f64 / minutes,
                 failed_per_minute: all.recent.failed as f64 / minutes,

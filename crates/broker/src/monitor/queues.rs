@@ -1,6 +1,6 @@
 //! The topics of each queue group, and the number of its dead letters.
 //!
-//! The report reads no log, so it is not cached, and a replay or purge is visible immediately.
+//! The report is not cached, so a replay or purge is visible immediately.
 
 use super::{MissingNodes, Monitor, NODE_TIMEOUT};
 use crate::admin;
@@ -37,9 +37,11 @@ pub struct LetterCount {
     pub topic: TopicName,
     /// The dead-letter topic.
     pub stored_in: TopicName,
-    /// The number of dead letters in that topic, or `None` if its leader did not report.
+    /// `None` if the leader of that topic did not report.
     pub count: Option<u64>,
-    /// Whether other queues use the same dead-letter topic, so that `count` is an upper bound.
+    /// If not, `count` is an upper bound, because that leader has not read all dead letters.
+    pub is_exact: bool,
+    /// Whether other queues use the same dead-letter topic.
     pub is_shared: bool,
 }
 
@@ -74,6 +76,7 @@ impl Monitor {
 
     pub async fn letter_counts(&self) -> LetterCounts {
         let (QueueReport { partitions, sources, letters }, missing) = self.load_queues(None).await;
+        let letters = self.letters_by_queue(letters).await;
         let routes = self.routes();
         let is_partial = partitions < routes.partition_count();
         // Dead letters outlive their group and their source topic.
@@ -88,11 +91,11 @@ impl Monitor {
             *users.entry(stored_in.clone()).or_default() += 1;
         }
         let queues = stores.into_iter().filter_map(|((group, topic), stored_in)| {
-            let count = letters.get(&stored_in).copied();
+            let count = letters.count(&stored_in, &group, &topic);
             let is_listed =
                 count.map_or(is_partial && routes.topics.contains_key(&stored_in), |count| count > 0);
-            let is_shared = users[&stored_in] > 1;
-            is_listed.then_some(LetterCount { group, topic, stored_in, count, is_shared })
+            let (is_exact, is_shared) = (letters.is_exact(&stored_in), users[&stored_in] > 1);
+            is_listed.then_some(LetterCount { group, topic, stored_in, count, is_exact, is_shared })
         });
         LetterCounts { queues: queues.collect(), is_partial, missing }
     }

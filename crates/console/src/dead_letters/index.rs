@@ -64,7 +64,7 @@ fn row(request: &Request, queue: &LetterCount) -> Markup {
             }
             td.number {
                 @if let Some(count) = queue.count {
-                    @if queue.is_shared { "≤ " } (ui::number(count))
+                    @if !queue.is_exact { "≤ " } (ui::number(count))
                 } @else { (ui::badge(Tone::Danger, "Unavailable")) }
             }
             td.wrap { (topic_page::link(request, topic.as_str())) }

@@ -31,7 +31,7 @@ const COLUMNS: [Column; 8] = [
     Column::number("Trace"),
 ];
 
-/// A group's source topics, each with the number of dead letters in its dead-letter topic.
+/// A group's source topics, each with the number of its dead letters.
 type Topics = BTreeMap<TopicName, Option<u64>>;
 
 pub(super) async fn show(request: &Request) -> Result<Response, Error> {
@@ -51,11 +51,12 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     let content = match (load(request, &params, from).await, &group) {
         // Dead letters outlive their group, so a missing group is an error only if it never had any.
         (Ok((_, page)), Err(error)) if page.end == Offset(0) => return Err(error.clone()),
-        (Ok((selection, page)), _) => panel(request, &selection, from, &page),
+        (Ok((selection, page)), _) => panel(request, &selection, from, &page, &topics),
         (Err(error), Ok(_)) => html! { div role="alert" { (error) } },
         (Err(error), Err(_)) => return Err(error),
     };
-    let body = html! { (toolbar(&params, &topics)) div.letters { (content) } };
+    let body =
+        html! { (toolbar(&params, &topics)) (other_topics(&id, &params, &topics)) div.letters { (content) } };
     let page = match group {
         Ok(group) => group_page::queue_page(request, &group, DEAD_LETTERS, body),
         Err(error) => Page::new(id.as_str(), body)
@@ -114,7 +115,33 @@ fn toolbar(params: &Params, topics: &Topics) -> Markup {
     html! { div.record-toolbar { (ui::toolbar(DEAD_LETTERS, controls)) } }
 }
 
-fn panel(request: &Request, selection: &Selection, from: Offset, page: &LetterPage) -> Markup {
+/// The list and its actions cover one topic, but a queue's count covers all.
+fn other_topics(group: &GroupId, params: &Params, topics: &Topics) -> Markup {
+    let others: Vec<(&TopicName, u64)> = topics
+        .iter()
+        .map(|(topic, count)| (topic, count.unwrap_or(0)))
+        .filter(|(topic, count)| *count > 0 && params.text(TOPIC) != Some(topic.as_str()))
+        .collect();
+    html! {
+        @if !others.is_empty() {
+            p.detail {
+                "In the queue's other topics: "
+                @for (index, (topic, count)) in others.into_iter().enumerate() {
+                    @if index > 0 { ", " }
+                    a href=(group_page::url(DEAD_LETTERS, group).with(TOPIC, topic)) { (ui::number(count)) " of " (topic.as_str()) }
+                }
+            }
+        }
+    }
+}
+
+fn panel(
+    request: &Request,
+    selection: &Selection,
+    from: Offset,
+    page: &LetterPage,
+    topics: &Topics,
+) -> Markup {
     let (url, is_first) = (selection.url(DEAD_LETTERS), from == Offset(0));
     let footer = html! {
         (ui::command(&selection.command("list", &[])))
@@ -138,10 +165,11 @@ fn panel(request: &Request, selection: &Selection, from: Offset, page: &LetterPa
         };
         return ui::panel("Dead letters", body).footer(footer).render();
     };
-    let now = request.clock.wall();
+    let (now, total) =
+        (request.clock.wall(), topics.get(&selection.topic).copied().flatten().unwrap_or(page.total));
     let rows = html! { @for letter in &page.letters { (row(request, selection, letter, now)) } };
     ui::panel("Dead letters", ui::table("Dead letters", &COLUMNS, rows))
-        .note(format!("{} in {}, oldest first", ui::number(page.total), first.stored_in.0))
+        .note(format!("{} in {}, oldest first", ui::number(total), first.stored_in.0))
         .actions(selection.actions(request))
         .footer(footer)
         .render()

@@ -61,6 +61,11 @@ pub(super) fn parse(params: &Params) -> Result<Option<JobSelector>, Error> {
     given.next().map_or(Ok(first), |_| Err(ambiguous()))
 }
 
+/// The topic that the position names, if it is an address.
+pub(super) fn addressed_topic(params: &Params) -> Option<TopicName> {
+    Some(job::parse_address(params.text(OFFSET)?).ok()?.topic)
+}
+
 /// Reads `emails/0@3` or `0:3`.
 fn position(text: &str, topic: Option<&str>) -> Result<(PartitionId, Offset), String> {
     if !text.contains('/') {

@@ -14,7 +14,7 @@ pub(super) const STATES: [(&str, &str, &str); 6] = [
     ("Retrying", "depth-retrying", "Failed, with attempts left"),
     ("Delayed", "depth-delayed", "Due later"),
     ("Uncommitted", "depth-transaction", "Behind an open transaction"),
-    ("Dead", "depth-dying", "Without a dead letter yet"),
+    ("Archiving", "depth-dying", "Being stored as dead letters"),
 ];
 /// The minimum width of a segment in percent, so that a few records are visible next to millions.
 const SEGMENT_MIN: f64 = 0.8;

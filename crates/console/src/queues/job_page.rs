@@ -1,5 +1,6 @@
 //! The page of one job: its value, attempts, error, trace and actions.
 
+use super::discarded::{self, Letters};
 use super::job::{self, UNSETTLED, appearance, relative};
 use crate::error::{Error, read_within};
 use crate::group_page::{self, CANCEL, DETAIL, JOBS, LOAD_TIMEOUT, QUEUES, RESCHEDULE, RETRY};
@@ -29,6 +30,11 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     }
     let letter = tokio::time::timeout(LOAD_TIMEOUT, find_letter(request, &group, &address, job.state)).await;
     let letter = letter.ok().flatten();
+    let is_discarded = job.state == JobState::Dead
+        && letter.is_none()
+        && Letters::load(request, &group, topic, format!("job={partition}@{offset}"))
+            .await
+            .is_some_and(|letters| letters.is_discarded(&job));
     let stored = broker.read_record(&request.context, topic, *partition, *offset).await;
     let record = match (stored, letter.as_ref().filter(|letter| letter.is_copy)) {
         (Ok((record, _)), _) => Ok(record),
@@ -55,7 +61,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         }
     };
     let body = broker.with_converter(&request.context, topic, render).await?;
-    let (tone, label) = appearance(job.state);
+    let (tone, label) = if is_discarded { discarded::APPEARANCE } else { appearance(job.state) };
     let trace =
         trace_link::is_allowed(request).then(|| trace_link::url(&address).with(trace_link::GROUP, &group));
     let page = Page::new(format!("Job {address}"), body)
@@ -64,7 +70,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         .crumb("Jobs", &group_page::url(JOBS, &group).with(TOPIC, topic).to_string())
         // Live updates patch the status but not the actions.
         .status(
-            html! { (ui::badge(tone, label)) (actions(request, &group, &address, &job, letter.is_some())) },
+            html! { (ui::badge(tone, label)) @if !is_discarded { (actions(request, &group, &address, &job, letter.is_some())) } },
         )
         .actions(trace_link::button(trace));
     Ok(page.into())

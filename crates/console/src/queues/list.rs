@@ -4,7 +4,7 @@ use super::create::Create;
 use super::job::error_preview;
 use crate::action::Action;
 use crate::error::Error;
-use crate::group_page::{self, DETAIL, JOBS, QUEUES};
+use crate::group_page::{self, DEAD_LETTERS, DETAIL, JOBS, QUEUES};
 use crate::listing::{Listing, SortKey};
 use crate::partial;
 use crate::request::Request;
@@ -103,12 +103,15 @@ fn search_text(queue: &QueueOverview, now: TimestampMs) -> String {
 fn row(request: &Request, queue: &QueueOverview, now: TimestampMs) -> Markup {
     let ((tone, label), jobs) = (group_page::state(queue.status, true, now), queue.jobs);
     let may_read = queue.topics.iter().any(|topic| topic_page::may(request, Permission::Read, topic));
+    let in_state = |state: &str| may_read.then(|| group_page::url(JOBS, &queue.group).with("state", state));
+    let may_list = may_read && group_page::may(request, Permission::Read, &queue.group);
     let counts = [
-        ("waiting", jobs.waiting),
-        ("delayed", jobs.delayed),
-        ("running", jobs.running),
-        ("retrying", jobs.retrying),
-        ("dead", queue.dead),
+        (jobs.waiting, in_state("waiting")),
+        (jobs.delayed, in_state("delayed")),
+        (jobs.running, in_state("running")),
+        (jobs.retrying, in_state("retrying")),
+        // It includes expired jobs, and those whose records were deleted.
+        (queue.dead, may_list.then(|| group_page::url(DEAD_LETTERS, &queue.group))),
     ];
     html! {
         tr data-key=(queue.group.as_str()) {
@@ -119,10 +122,10 @@ fn row(request: &Request, queue: &QueueOverview, now: TimestampMs) -> Markup {
                 }
             }
             td { (ui::badge(tone, label)) }
-            @for (state, count) in counts {
+            @for (count, list) in counts {
                 td.number.muted[count == 0] {
-                    @if count > 0 && may_read {
-                        a href=(group_page::url(JOBS, &queue.group).with("state", state)) { (partial::count(count, queue.is_partial)) }
+                    @if let Some(list) = list.filter(|_| count > 0) {
+                        a href=(list) { (partial::count(count, queue.is_partial)) }
                     } @else { (partial::count(count, queue.is_partial)) }
                 }
             }

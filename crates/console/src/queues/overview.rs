@@ -11,7 +11,7 @@ use flotilla_broker::queue::{QueueGroup, QueueSummary};
 use flotilla_types::plural::counted;
 use flotilla_types::{GroupId, Permission, TimestampMs};
 use maud::{Markup, Render, html};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub(crate) async fn body(request: &Request, group: &QueueGroup) -> Result<Markup, Error> {
     let table = partitions::panel(request, group)?;
@@ -74,10 +74,9 @@ fn figures(group: &QueueGroup, known: &[&QueueSummary], is_partial: bool) -> Mar
 
 fn dead_letters(request: &Request, group: &GroupId, counts: &LetterCounts) -> Markup {
     let own = || counts.queues.iter().filter(|queue| queue.group == *group);
-    let stores: BTreeMap<_, _> = own().map(|queue| (&queue.stored_in, queue.count)).collect();
-    let total: u64 = stores.values().flatten().sum();
-    let is_partial = stores.values().any(Option::is_none);
-    let value = html! { @if !is_partial && own().any(|queue| queue.is_shared) { "≤ " } (partial::count(total, is_partial)) };
+    let total: u64 = own().filter_map(|queue| queue.count).sum();
+    let is_partial = own().any(|queue| queue.count.is_none());
+    let value = html! { @if !is_partial && own().any(|queue| !queue.is_exact) { "≤ " } (partial::count(total, is_partial)) };
     let stat = ui::stat("Dead letters", value).tone(if total > 0 { Tone::Warning } else { Tone::Neutral });
     if total > 0 && group_page::may(request, Permission::Read, group) {
         return stat.detail(html! { a href=(group_page::url(DEAD_LETTERS, group)) { "Inspect" } }).render();

@@ -321,6 +321,7 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<crate::monitor::transactions::GetTransactionReport>(&broker.monitor).await;
     table.one_node::<crate::monitor::lag::GetLagReport>(&broker.monitor).await;
     table.one_node::<crate::monitor::queues::GetQueueReport>(&broker.monitor).await;
+    table.one_node::<crate::monitor::letters::CountLetters>(&broker.monitor).await;
     table.one_node::<crate::monitor::overview::GetQueueOverviews>(&broker.monitor).await;
     table.one_node::<crate::monitor::results::GetQueueResults>(&broker.monitor).await;
     table.one_node::<crate::monitor::traces::FindAppend>(&broker.monitor).await;

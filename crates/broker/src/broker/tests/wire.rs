@@ -641,6 +641,8 @@ impl Samples {
 
     fn whole_queues(&mut self) {
         use crate::monitor::{overview::GetQueueOverviews, results::GetQueueResults};
+        let request = crate::monitor::letters::CountLetters { topics: of(["dead"]) };
+        self.add("CountLetters", request, json!({"dead": {"counts": [[["q", "t"], 2]], "uncounted": 1}}));
         self.add("Queue.Workers", queue::admin::list::GetWorkers { groups: of(["g"]) }, json!({"g": 2}));
         let step = json!({"completed": 1, "failed": 2, "waiting": 3, "wait_ms": 4});
         let streak = json!({"succeeded_at": 1, "failures": 2, "since": 3, "latest": [4, 3, 0]});

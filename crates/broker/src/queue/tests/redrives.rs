@@ -11,7 +11,7 @@ fn dead() -> (TopicName, GroupId) {
 }
 
 /// A node with this many dead letters in the queue `dead`.
-async fn node_with_letters(count: usize, mut changes: Vec<Setting>) -> Node {
+pub(super) async fn node_with_letters(count: usize, mut changes: Vec<Setting>) -> Node {
     let (node, (name, owner)) = (node_with(&vec!["a"; count]).await, dead());
     node.topic("dead", 1, TopicSettings::default()).await;
     changes.push(Setting::OwnsDeadLetters(Some(true)));
@@ -148,4 +148,57 @@ async fn a_queue_takes_over_the_dead_letters_that_precede_it() {
     tokio::time::sleep(Duration::from_secs(3600)).await;
     let shard = node.broker.core.shard(node.broker.routes().topics[&name].partitions[0].shard).unwrap();
     assert_eq!(shard.progress().log_start, Offset(2), "the internal group holds no retention");
+}
+
+/// Checks that every count of the queues `others` and `workers` equals the length of its list.
+async fn assert_counts(node: &Node, expected: [u64; 2]) {
+    let (broker, context) = (&node.broker, context());
+    let queues = broker.list_queues(&context, crate::ListQueues::default()).await.unwrap().queues;
+    let counts = broker.letter_counts(&context).await.unwrap().queues;
+    for (name, expected) in ["others", "workers"].into_iter().zip(expected) {
+        let group = GroupId::new(name).unwrap();
+        let page =
+            broker.list_dead_letters(&context, &group, &topic(), ListLetters::default()).await.unwrap();
+        let dead = queues.iter().find(|queue| queue.group == group).unwrap().dead;
+        let count: u64 = counts.iter().filter(|of| of.group == group).filter_map(|of| of.count).sum();
+        assert_eq!([page.letters.len() as u64, dead, count], [expected; 3], "{name}");
+    }
+    assert!(counts.iter().all(|of| of.is_exact && of.is_shared), "{counts:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn queues_that_share_a_dead_letter_topic_count_only_their_own_letters() {
+    let (owns, fair) =
+        (Setting::OwnsDeadLetters(Some(true)), Setting::parse("fair_by", Some("key")).unwrap());
+    for changes in [vec![], vec![owns.clone()], vec![owns, fair]] {
+        let (node, (name, owner)) = (node_with(&["a", "b", "c"]).await, dead());
+        let (broker, others) = (&node.broker, GroupId::new("others").unwrap());
+        node.topic("dead", 1, TopicSettings::default()).await;
+        if !changes.is_empty() {
+            let update =
+                UpdateQueue { group: owner, topics: vec![name.clone()], changes, policy: Policy::default() };
+            broker.update_queue_group(&context(), update).await.unwrap();
+        }
+        for group in [group(), others.clone()] {
+            let policy = Policy { dead_letter_topic: Some(name.clone()), ..Policy::default() };
+            let update = UpdateQueue { group, topics: vec![topic()], changes: Vec::new(), policy };
+            broker.update_queue_group(&context(), update).await.unwrap();
+        }
+        reject_all(&node).await;
+        until_letters(broker, 3).await;
+        assert_counts(&node, [0, 3]).await;
+
+        node.produce(batch(&name, &["no letter"], None)).await.unwrap();
+        let job = broker.pull(&context(), Pull { group: others.clone(), ..pull(1) }).await.unwrap().remove(0);
+        assert_eq!(
+            broker.settle(&context(), &others, vec![says(&job, Outcome::Reject)]).await.unwrap(),
+            [None]
+        );
+        until("its dead letter", async || letters(broker, "").await.unwrap().end == Offset(5)).await;
+        assert_counts(&node, [1, 3]).await;
+
+        let purge = broker.purge_dead_letters(&context(), selection("", &[Offset(1)]), false).await;
+        assert_eq!(finish(purge).await, (1, 1, 0));
+        assert_counts(&node, [1, 2]).await;
+    }
 }

@@ -233,7 +233,7 @@ async fn a_dry_run_does_not_apply_to_another_dead_letter_topic() {
     }
     add_letters(&site, 1, "unseen").await;
     admin.edit(&form, CONFIRM).await.expect(400, "replaced after the dry run");
-    admin.until_shown(INDEX, &["workers ≤ 1 jobs failed shared"]).await;
+    admin.until_shown(INDEX, &["workers 1 jobs failed shared"]).await;
     site.stop().await;
 }
 

@@ -112,6 +112,7 @@ pub(super) const SECTION: Section = Section {
                 ("where", ""),
                 ("offset", ""),
                 ("from", ""),
+                ("from_topic", ""),
             ],
             kind: Kind::View {
                 acls: &[("describe", "group:workers"), ("read", "topic:jobs")],
