@@ -3,6 +3,7 @@
 //! A dead-letter topic is an ordinary topic. A queue group on it (see `owner`) records which dead letters have been
 //! replayed or purged, so the listing consists of that group's unsettled records.
 
+use super::access::Access;
 use super::format::{self, DeadLetter};
 use super::owner::{letter_count, owning_queue};
 use crate::context::Context;
@@ -17,9 +18,7 @@ use crate::queue::types::names::{PARTITION, check_group, letters_group, topic_of
 use crate::routes::{RouteError, TopicRoute};
 use flotilla_machine::queue::{Cause, Policy, Queue};
 use flotilla_raft::Shard;
-use flotilla_types::{
-    GroupId, Offset, PartitionId, Permission, Resource, ShardId, TimestampMs, TopicName, dead_letter, limits,
-};
+use flotilla_types::{GroupId, Offset, PartitionId, ShardId, TimestampMs, TopicName, dead_letter, limits};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -28,7 +27,7 @@ use std::time::Duration;
 
 /// The default and the maximum number of dead letters per page.
 const PAGE_DEFAULT: usize = 100;
-pub(super) const PAGE_MAX: usize = 1_000;
+pub(crate) const PAGE_MAX: usize = 1_000;
 /// The size limit of a page.
 const PAGE_BYTES: usize = 2 << 20;
 /// The maximum number of bytes scanned for one page, however few dead letters match.
@@ -151,17 +150,12 @@ impl QueueManager {
     ) -> Result<LetterPage, Error> {
         list.filter.parse::<Filter>()?;
         let Some(shard) = self.letters_shard(group, topic).await? else { return Ok(LetterPage::default()) };
-        // The source's ACLs allow the listing, but a deny of the topic that stores it also applies.
-        let mut is_local = false;
-        if let Some((stored_in, _, placed)) = self.routes().of_shard(shard) {
-            is_local = placed.leader.is_some_and(|(node, _)| node == self.info.id);
-            let resource = Resource::topic(stored_in.name.as_str());
-            if self.is_denied(context, Permission::Read, &resource) {
-                self.permit(context, [(Permission::Read, resource)])?;
-            }
-        }
+        self.permit_letters(context, shard, Access::List)?;
+        let leader = self.routes().of_shard(shard).and_then(|(_, _, placed)| placed.leader);
+        let is_local = leader.is_some_and(|(node, _)| node == self.info.id);
         let list = ListLetters { group: Some(group.clone()), topic: Some(topic.clone()), ..list };
         let mut page = self.call(GetLetters { shard, list }).await?;
+        self.permit_letters(context, shard, Access::List)?;
         // A page from another node has no reservation here.
         if !is_local
             && let Err(bytes) =

@@ -7,6 +7,7 @@
 //! With per-key order, a job must run in the partition of its key. If added partitions have moved the key, the job is
 //! republished to the new one, and cannot be redelivered.
 
+use super::access::Access;
 use super::format::{DeadLetter, bare};
 use super::list::{GetLetters, ListLetters, PAGE_MAX};
 use super::settle::{Finish, Reopen};
@@ -94,6 +95,8 @@ pub struct LetterRun {
     manager: Arc<QueueManager>,
     context: Context,
     action: Action,
+    /// A dry run has that of its action.
+    access: Access,
     list: ListLetters,
     /// `None` if there have never been any dead letters.
     shard: Option<ShardId>,
@@ -117,7 +120,7 @@ impl QueueManager {
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
         let action = if validate_only { Action::Count } else { Action::Replay(to, rate) };
-        self.start_letter_run(context, selection, action).await
+        self.start_letter_run(context, selection, action, Access::Replay).await
     }
 
     pub async fn purge_dead_letters(
@@ -126,8 +129,8 @@ impl QueueManager {
         selection: LetterSelection,
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
-        self.start_letter_run(context, selection, if validate_only { Action::Count } else { Action::Purge })
-            .await
+        let action = if validate_only { Action::Count } else { Action::Purge };
+        self.start_letter_run(context, selection, action, Access::Purge).await
     }
 
     async fn start_letter_run(
@@ -135,6 +138,7 @@ impl QueueManager {
         context: &Context,
         selection: LetterSelection,
         action: Action,
+        access: Access,
     ) -> Result<LetterRun, Error> {
         let LetterSelection { group, topic, filter, offsets } = selection;
         if offsets.len() > SELECTED_MAX {
@@ -161,6 +165,7 @@ impl QueueManager {
             below: None,
         };
         if let Some(shard) = shard {
+            self.permit_letters(context, shard, access)?;
             // Exclude records that are dead-lettered during the run. This request also validates the filter.
             let probe = ListLetters { page_size: 1, ..list.clone() };
             let end = self.call(GetLetters { shard, list: probe }).await?.end;
@@ -170,6 +175,7 @@ impl QueueManager {
             manager: Arc::clone(self),
             context: context.clone(),
             action,
+            access,
             list,
             shard,
             waiting: Vec::new(),
@@ -233,6 +239,7 @@ impl LetterRun {
             letters = page.letters;
         }
         self.manager.recheck(&self.context)?;
+        self.manager.permit_letters(&self.context, shard, self.access)?;
         let (handled, ended) = match self.action {
             Action::Count => (Vec::new(), Ok(())),
             Action::Purge => (letters.iter().map(|letter| letter.stored_offset).collect(), Ok(())),

@@ -1,5 +1,7 @@
 //! A topic's ACLs also cover its dead letters, and its owner controls the groups that hold it back.
 
+use super::dead_letters::{finish, selection};
+use super::redrives::node_with_letters;
 use super::*;
 use crate::admin::{CreateTopic, Rule, UpdateTopic};
 use crate::groups::{DeleteOffsets, ListGroups};
@@ -171,6 +173,64 @@ async fn a_deny_on_the_source_also_denies_its_dead_letters() {
             .unwrap();
         assert_eq!(reads(&node.broker, &caller).await, [false; 5], "{acl}");
     }
+}
+
+async fn deny(node: &Node, name: &str, acl: &str) {
+    let changes =
+        flotilla_types::access::AclChanges::adding(vec![format!("{name} deny:{acl}").parse().unwrap()]);
+    node.broker.change_acls(&administrator(), changes).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deny_where_dead_letters_are_stored_applies_to_every_operation() {
+    // Whether the caller may list, redeliver, republish, retry and purge.
+    for (acl, expected) in [
+        ("read topic:other", [true; 5]),
+        ("admin topic:dead", [false; 5]),
+        ("read topic:dead", [false; 5]),
+        ("delete topic:dead", [true, true, true, true, false]),
+        ("alter group:dead", [true, false, false, false, false]),
+    ] {
+        let node = node_with_letters(4, Vec::new()).await;
+        let (broker, caller) = (&node.broker, caller(&node, "operator", &["admin cluster"]).await);
+        deny(&node, "operator", acl).await;
+        let one = |offset: u64| selection(&format!("job=0@{offset}"), &[]);
+        let allowed = |error: Option<Error>| match error {
+            None => true,
+            Some(error) => {
+                assert_eq!(error.describe().reason, Reason::PermissionDenied, "{acl}: {error}");
+                false
+            }
+        };
+        let run = async |started: Result<LetterRun, Error>| match started {
+            Ok(run) => finish(Ok(run)).await.0 == 1,
+            Err(error) => allowed(Some(error)),
+        };
+        assert_eq!(run(broker.purge_dead_letters(&caller, one(3), true).await).await, expected[4], "{acl}");
+        let found = [
+            allowed(
+                broker.list_dead_letters(&caller, &group(), &topic(), ListLetters::default()).await.err(),
+            ),
+            run(broker.replay_dead_letters(&caller, one(0), ReplayTo::Group, None, false).await).await,
+            run(broker.replay_dead_letters(&caller, one(1), ReplayTo::Topic, None, false).await).await,
+            allowed(broker.retry_job(&caller, &group(), &topic(), (PartitionId(0), Offset(2))).await.err()),
+            run(broker.purge_dead_letters(&caller, one(3), false).await).await,
+        ];
+        assert_eq!(found, expected, "{acl}");
+        let kept = expected[1..].iter().filter(|is_allowed| !**is_allowed).count();
+        assert_eq!(letters(broker, "").await.unwrap().letters.len(), kept, "{acl}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deny_stops_a_purge_that_has_started() {
+    let node = node_with(&["job"]).await;
+    reject_one(&node).await;
+    let caller = caller(&node, "operator", &["delete group:workers", "read topic:orders"]).await;
+    let mut run = node.broker.purge_dead_letters(&caller, selection("", &[]), false).await.unwrap();
+    deny(&node, "operator", &format!("delete topic:{LETTERS}")).await;
+    assert_eq!(run.next().await.unwrap().unwrap_err().describe().reason, Reason::PermissionDenied);
+    until_letters(&node.broker, 1).await;
 }
 
 #[tokio::test(start_paused = true)]
