@@ -13,6 +13,7 @@ mod members;
 mod session;
 mod settlements;
 mod size;
+mod turns;
 
 pub use configs::{GroupConfig, GroupConfigEdit};
 pub use members::{AssignedTopic, HeartbeatError, ShareHeartbeat, ShareHeartbeatResponse, ShareMember};

@@ -55,6 +55,12 @@ pub(super) struct Timing {
 }
 
 impl Timing {
+    /// The time without a heartbeat after which a member loses the leases of earlier leaders. Kafka ends them with the leadership.
+    pub fn silence(self) -> Duration {
+        const MIN: Duration = Duration::from_secs(15);
+        (3 * self.heartbeat_interval).max(MIN).min(self.session_timeout)
+    }
+
     pub fn of(core: &Core, group: &GroupId) -> Self {
         let read = |name, default| Duration::from_millis(core.group_config(group, name).unwrap_or(default));
         let bounds = &core.config.groups;

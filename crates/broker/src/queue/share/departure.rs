@@ -3,6 +3,7 @@
 //! A session releases only the records of the partitions that its node still leads, because the client also closes it when
 //! it moves on to the next leader. Only the coordinator knows that a member is gone, so it notifies all leaders. Its members
 //! are not replicated, so it also sends their list once per session timeout, which covers those of earlier coordinators.
+//! A member counts as gone after a few missed heartbeats, well before it expires: no session reports its crash to a new leader.
 //!
 //! A member with a session on the leader keeps its leases, as in Kafka: a client that exceeds `max.poll.interval.ms` leaves
 //! its group, and acknowledges its records afterwards.
@@ -30,6 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Gone {
     Left(Holder),
+    /// It has expired, or is silent.
     Expired(Holder),
     /// This selects only leases without a confirmed start: those of share consumers, and those that other workers have
     /// prefetched, and cannot start without the leader.

@@ -72,6 +72,8 @@ pub struct ShareMember {
     /// Those of its topics that exist.
     pub assigned: Vec<AssignedTopic>,
     expires_at: Monotonic,
+    /// When its leases from earlier leaders end without another heartbeat. `None` once that time has passed.
+    silent_at: Option<Monotonic>,
     subscribed_at: TimestampMs,
 }
 
@@ -117,7 +119,7 @@ struct Group {
     epoch: i32,
     checked_at: Monotonic,
     session_timeout: Duration,
-    /// When the leaders next get the list of members. By then, those of an earlier coordinator have joined or expired.
+    /// When the leaders next get the list of members. By then, those of an earlier coordinator have joined or are silent.
     list_at: Monotonic,
     members: BTreeMap<MemberId, ShareMember>,
 }
@@ -151,7 +153,7 @@ impl Members {
                 epoch: 0,
                 checked_at: now,
                 session_timeout: timing.session_timeout,
-                list_at: now.plus(timing.session_timeout),
+                list_at: now.plus(timing.silence()),
                 members: BTreeMap::new(),
             };
             let member = ShareMember {
@@ -162,6 +164,7 @@ impl Members {
                 topics: BTreeSet::new(),
                 assigned: Vec::new(),
                 expires_at: now,
+                silent_at: None,
                 subscribed_at: wall,
             };
             self.groups
@@ -177,6 +180,7 @@ impl Members {
         }
         (member.expires_at, group.session_timeout) =
             (now.plus(timing.session_timeout), timing.session_timeout);
+        member.silent_at = Some(now.plus(timing.silence()));
         if let Some(topics) = request.topics.as_ref().filter(|topics| **topics != member.topics) {
             (member.topics, member.subscribed_at) = (topics.clone(), wall);
         }
@@ -224,13 +228,18 @@ impl Members {
             .unwrap_or_default()
     }
 
-    /// Removes the expired members. Those of a group that has another coordinator have not left it.
+    /// Removes the expired members, and reports the silent ones. Those of a group that has another coordinator have not left it.
     pub fn expire(&mut self, now: Monotonic, is_coordinator: impl Fn(&GroupId) -> bool) {
         let mut departures = Vec::new();
         self.groups.retain(|id, group| {
             is_coordinator(id) && {
                 let expired = group.members.extract_if(.., |_, member| member.expires_at <= now);
                 departures.extend(expired.map(|(member, _)| Departure::of(id, member, now, Gone::Expired)));
+                for member in group.members.values_mut() {
+                    if member.silent_at.take_if(|at| *at <= now).is_some() {
+                        departures.push(Departure::of(id, member.id.clone(), now, Gone::Expired));
+                    }
+                }
                 if now >= group.list_at {
                     group.list_at = now.plus(group.session_timeout);
                     departures.push(Departure::of_all_except(id, group.members.keys()));
@@ -246,12 +255,14 @@ impl Members {
         self.departures.extend(departures.into_iter().take(room));
     }
 
-    /// Omits the members that have joined again.
+    /// Omits the members that have sent a heartbeat since.
     pub fn take_departures(&mut self) -> Vec<Departure> {
         let mut departures = std::mem::take(&mut self.departures);
         departures.retain(|left| {
             let group = self.groups.get(&left.group).zip(left.member.as_ref());
-            group.is_none_or(|(group, (member, _))| !group.members.contains_key(member))
+            group.is_none_or(|(group, (member, _))| {
+                group.members.get(member).is_none_or(|of| of.silent_at.is_none())
+            })
         });
         departures
     }

@@ -9,6 +9,7 @@
 use super::configs::RENEW_ENABLE;
 use super::settlements::{acknowledgement, crash, may_be_held, on_close, settle, unsent};
 use super::size::Size;
+use super::turns::{OtherLeaders, Turn};
 use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::fetch::FetchedBatch;
@@ -79,6 +80,7 @@ pub struct ShareSession {
     receiver: Receiver,
     partitions: BTreeMap<SharePartition, State>,
     size: Size,
+    turn: Turn,
     lease_ms: u64,
 }
 
@@ -98,6 +100,7 @@ impl ShareSession {
             receiver,
             partitions: BTreeMap::new(),
             size: Size::new(manager),
+            turn: Turn::default(),
             lease_ms: Policy::default().lease_ms,
         }
     }
@@ -222,6 +225,11 @@ impl ShareSession {
             wait = wait.min(ERROR_WAIT);
         }
         let (mut room, mut bytes) = (room, 0);
+        let others = OtherLeaders::of(&manager, self.group(), self.receiver.worker.holder);
+        if let Some(others) = &others {
+            let Some(rest) = self.turn.wait(others, wait).await else { return (results, Duration::ZERO) };
+            wait = rest;
+        }
         let mut next = self.first_records(room, wait).await;
         let (until, mut round) = (manager.clock.monotonic().plus(STEP_TIME), None);
         while let Ok(deliveries) = &mut next
@@ -235,6 +243,13 @@ impl ShareSession {
             if room.records > 0 && room.bytes > 0 && manager.clock.monotonic() < until {
                 next = self.more_records(&mut round, room, &results).await;
             }
+        }
+        if let Some(others) = &others
+            && results.values().any(Result::is_ok)
+            && !self.turn.confirm(others).await
+        {
+            self.withhold(&mut results).await;
+            bytes = 0;
         }
         if let Err(denied) = manager.recheck(&self.receiver.context) {
             self.withhold(&mut results).await;

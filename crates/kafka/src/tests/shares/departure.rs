@@ -5,7 +5,7 @@ use crate::tests::metadata::connect_to_cluster;
 use flotilla_broker::testing::Cluster;
 use flotilla_types::{FeatureLevel, NodeId, PartitionId};
 
-async fn connect(cluster: &Cluster, node: NodeId) -> Client {
+pub(super) async fn connect(cluster: &Cluster, node: NodeId) -> Client {
     Client::connect(service(cluster.broker(node)).await, testing::context())
 }
 
@@ -15,9 +15,11 @@ async fn a_departure_ends_the_leases_on_the_new_leader() {
     for (event, seconds, count) in [
         ("leave", 3, Some(2)),
         ("leave during the election", 20, Some(2)),
+        ("miss a heartbeat", 8, None),
+        ("crash", 18, Some(1)),
         ("expire", 50, Some(1)),
         ("stay", 100, None),
-        ("be unknown to the coordinator", 50, Some(1)),
+        ("be unknown to the coordinator", 20, Some(1)),
         ("leave and join", 30, None),
         ("leave with a session", 3, None),
     ] {

@@ -1,6 +1,10 @@
 //! A record does not reach its delivery limit because of another record.
 
+use super::departure::connect;
 use super::*;
+use crate::tests::metadata::connect_to_cluster;
+use flotilla_broker::testing::Cluster;
+use flotilla_types::{FeatureLevel, PartitionId};
 
 const RECORDS: i64 = 50;
 const BAD: i64 = 25;
@@ -94,4 +98,68 @@ async fn a_record_that_makes_its_consumer_close_reaches_the_limit_without_its_ne
     }
     accepted.sort_unstable();
     assert_eq!((counts, accepted), (vec![1, 2, 3, 4, 5], vec![1, 2, 3, 4]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_only_attempt_is_polled_alone_and_its_leaders_take_turns() {
+    const OTHER: &str = "other";
+    let cluster = Cluster::start(3, |_| {}).await;
+    eventually("the feature level", || {
+        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::LATEST))
+    })
+    .await;
+    let (first, session) = connect_to_cluster(&cluster, true).await;
+    let (broker, context) = (cluster.broker(first), testing::context());
+    let create = flotilla_broker::admin::CreateTopic { replication_factor: 3, ..testing::create(OTHER) };
+    broker.create_topic(&context, create).await.unwrap();
+    let leader = || Some(broker.routes().topics.get(OTHER)?.partitions[0].leader?.0);
+    eventually("a leader", || leader().is_some()).await;
+    if leader() == Some(first) {
+        broker
+            .transfer_leadership(&context, &testing::create(OTHER).name, PartitionId(0), None)
+            .await
+            .unwrap();
+        eventually("another leader", || leader().is_some_and(|node| node != first)).await;
+    }
+    let mut member = connect(&cluster, cluster.coordinator(&group_id()).await).await;
+    for (key, value) in [EARLIEST, ("share.delivery.count.limit", "1")] {
+        assert_eq!(configure(&mut member, key, value).await, 0);
+    }
+    let mut sessions = [session, connect(&cluster, leader().unwrap()).await];
+    for (session, topic) in sessions.iter_mut().zip([TOPIC, OTHER]) {
+        let mut request = produce_request(0, batch_of(&vec![(0, "a"); RECORDS as usize], None));
+        request.topic_data[0].name = name(topic);
+        assert_eq!(session.produce(&request).await, (0, 0));
+    }
+    let topics =
+        [subscribe(&mut member, &[TOPIC, OTHER]).await, subscribe(&mut member, &[OTHER, TOPIC]).await];
+
+    // Like Java's consumer, it fetches from both nodes at once. Each record is held until the next fetch at its node.
+    let (held, order) = (&std::cell::Cell::new(false), &std::cell::RefCell::new(Vec::new()));
+    let consumers = sessions.iter_mut().zip(topics).map(|(session, topic)| async move {
+        let (mut accepted, mut acks) = (Vec::new(), Vec::<Ack<'_>>::new());
+        for epoch in 0..1_000 {
+            let (code, acquired) = read(&session.call(1, &share_fetch(topic, epoch, &acks)).await);
+            assert_eq!(code, 0);
+            acks.clear();
+            if accepted.len() == RECORDS as usize {
+                break;
+            }
+            for (offset, count) in acquired {
+                assert!(!held.replace(true), "two records could share a poll");
+                sleep(Duration::from_millis(50)).await;
+                held.set(false);
+                order.borrow_mut().push(topic);
+                accepted.push((offset, count));
+                acks.push((offset, offset, &[ACCEPT]));
+            }
+        }
+        accepted
+    });
+    for mut accepted in futures::future::join_all(consumers).await {
+        accepted.sort_unstable();
+        assert_eq!(accepted, (0..RECORDS).map(|offset| (offset, 1)).collect::<Vec<_>>());
+    }
+    let order = order.take();
+    assert!(topics.iter().all(|topic| order[..RECORDS as usize / 2].contains(topic)), "{order:?}");
 }
