@@ -149,6 +149,7 @@ fn flags_mean_what_the_pages_say() {
         "flotilla consume orders --read-uncommitted",
         "flotilla txn list --state ongoing --topic orders --age >5m -o json",
         "flotilla txn describe transfers-1 -o yaml",
+        "flotilla schedule delete nightly --yes",
         "flotilla txn abort transfers-1 --yes",
         "flotilla trace 4bf92f3577b34da6a3ce929d0e0e4736 -v --jaeger http://127.0.0.1:16686",
         "flotilla trace orders/0@42 -o json --jaeger=",
