@@ -81,10 +81,10 @@ class Client:
             self.messaging.Send(request, timeout=TIMEOUT_SECONDS)
         return self
 
-    def pull(self, group: str, handle: Callable[[bytes], object] | None = None) -> int:
+    def pull(self, group: str, handle: Callable[[bytes], object] | None = None, wait_ms: int = 1000) -> int:
         """Pulls jobs, passes their values to `handle`, and acknowledges them. Returns their number."""
         queue, types = self.queue, self.queue_types
-        request = types.PullRequest(group_id=group, topic=self.topic, max_records=PULL_RECORDS, max_wait_ms=1000)
+        request = types.PullRequest(group_id=group, topic=self.topic, max_records=PULL_RECORDS, max_wait_ms=wait_ms)
         jobs = queue.Pull(request, timeout=TIMEOUT_SECONDS).deliveries
         if handle:
             for job in jobs:

@@ -4,13 +4,13 @@ import argparse
 import math
 import statistics
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
 from .cluster import Build, Conditions
 from .estimates import estimate, number, ratios
-from .processes import Placement, Run
+from .processes import BenchmarkError, Placement, Run
 
 Subject = TypeVar("Subject")
 Result = TypeVar("Result")
@@ -32,6 +32,10 @@ class Options:
     producers: Sequence[int] | None = None
     partitions: int | None = None
     storage: str | None = None
+    jobs: int | None = None
+    frozen_seconds: float | None = None
+    # Selects the cases of `burst` and `frozen` whose titles contain it.
+    cases: str = ""
     # These select the rows of `libraries`.
     rows: Sequence[str] | None = None
     value_bytes: Sequence[int] | None = None
@@ -65,6 +69,11 @@ class Options:
 
     def size(self, full: int, *, quick: int) -> int:
         return quick if self.quick else full
+
+    def select(self, titles: Collection[str]) -> list[str]:
+        if not (selected := [title for title in titles if self.cases in title]):
+            raise BenchmarkError(f"--cases {self.cases}: expected a part of one of: {'; '.join(titles)}")
+        return selected
 
 
 def alternate(

@@ -86,9 +86,11 @@ def without_settings() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith("FLOTILLA_")}
 
 
-def output_of(command: Sequence[object], placement: Placement = "anywhere") -> str:
+def output_of(command: Sequence[object], placement: Placement = "anywhere", stdin: str | None = None) -> str:
     words = placed(command, placement)
-    done = subprocess.run(words, env=without_settings(), capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
+    done = subprocess.run(
+        words, input=stdin, env=without_settings(), capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False
+    )
     if done.returncode:
         raise BenchmarkError(f"{' '.join(words)} exited with code {done.returncode}:\n{done.stderr[-2000:]}")
     return done.stdout

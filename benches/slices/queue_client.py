@@ -1,18 +1,20 @@
 """A queue for the scenarios of deep backlogs. It needs grpcio and grpcio-tools."""
 
+import math
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from .backlog import Client, load_grpc
 from .cluster import Cluster
-from .processes import TIMEOUT_SECONDS, BenchmarkError, proc_field, wait_until
+from .processes import TIMEOUT_SECONDS, BenchmarkError, output_of, proc_field, wait_until
 
 SETTINGS = ["limits.memory_bytes=1GiB", "broker.scrub.period=0s"]
 RANKED = ("--priority-by", "header:priority", "--fair-by", "key")
 BACKOFF = ("--backoff-initial", "1d", "--backoff-max", "1d")
 BATCH_RECORDS = 1000
 DAY_SECONDS = 86_400
+STATES = ("available", "acquired", "delayed", "blocked", "archiving", "in_transaction")
 
 Record = Mapping[str, object]
 
@@ -24,11 +26,11 @@ def job(value: bytes, priority: int = 5, delay_seconds: float | None = None, **f
 
 
 class Queue:
-    """One partition with one group, and a worker that pulls a batch at a time."""
+    """A topic with one group, and a worker that pulls a batch at a time."""
 
-    def __init__(self, cluster: Cluster, flags: Sequence[str] = ()) -> None:
-        self.cluster, self.client = cluster, Client(cluster, 1)
-        self.topic, self.group = self.client.topic, f"{self.client.topic}-workers"
+    def __init__(self, cluster: Cluster, flags: Sequence[str] = (), partitions: int = 1) -> None:
+        self.cluster, self.client = cluster, Client(cluster, partitions)
+        self.topic = self.group = self.client.topic
         self.command("create", *BACKOFF, *flags)
 
     def command(self, name: str, *flags: object) -> Any:
@@ -51,6 +53,14 @@ class Queue:
             for key, record in enumerate(request.records, first):
                 record.key = b"%d" % key
             self.send(request)
+
+    def produce(self, count: int, *flags: str, partition: int = 0) -> float:
+        """Sends jobs of 60 bytes with the CLI, and returns their rate. Their keys and values are unique in the topic."""
+        lines = "".join(f"{number} {number:060}\n" for number in range(partition * count, (partition + 1) * count))
+        command = self.cluster.command("produce", self.topic, "--partition", partition, "--format", r"%k %v\n", *flags)
+        start = time.monotonic()
+        output_of(command, stdin=lines)
+        return count / (time.monotonic() - start)
 
     def work(self, records: int = BATCH_RECORDS, error: str | None = None) -> list[bytes]:
         """Pulls jobs, acknowledges them or fails them with `error`, and returns their values."""
@@ -90,10 +100,29 @@ class Queue:
 
     def await_depth(self, delayed: int, available: int = 0) -> None:
         """Waits until the leader has examined all jobs, and checks their numbers."""
-        wait_until(lambda: self.command("stats")[0]["unscanned"] == 0, "the scan of the backlog", interval=0.2)
-        found = self.command("stats")[0]
+        found = self.await_scan()
         if (found["delayed"], found["available"]) != (delayed, available):
             raise BenchmarkError(f"expected {delayed} delayed and {available} available jobs: {found}")
+
+    def await_scan(self) -> Mapping[str, Any]:
+        """Waits until the leaders have examined all jobs, and returns the counts. Only a lack of progress times out."""
+        lowest, deadline = math.inf, time.monotonic() + TIMEOUT_SECONDS
+        while True:
+            found: Mapping[str, Any] = self.command("stats")[0]
+            # There is no total while a leader is unavailable.
+            if found["total"] is not None and found["unscanned"] < lowest:
+                lowest, deadline = found["unscanned"], time.monotonic() + TIMEOUT_SECONDS
+            if not lowest:
+                return found
+            if time.monotonic() > deadline:
+                raise BenchmarkError(f"the scan of the backlog made no progress for {TIMEOUT_SECONDS} s: {found}")
+            time.sleep(0.2 + self.client.partitions / 1000)
+
+    def await_only(self, state: str, count: int) -> None:
+        """Checks that exactly this many jobs are unsettled after the scan, all in one state."""
+        found = self.await_scan()
+        if any(found[each] != (count if each == state else 0) for each in STATES):
+            raise BenchmarkError(f"expected only {count} {state} jobs: {found}")
 
     def leader(self) -> int:
         return self.cluster.leader_ids(self.topic)[0] - 1

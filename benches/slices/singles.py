@@ -1,28 +1,25 @@
 """The scenario for the overhead of single jobs. It needs grpcio and grpcio-tools."""
 
-import http.client
 import json
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack
 from dataclasses import replace
 from queue import SimpleQueue
 from threading import Event
-from typing import Any
 
 from .backlog import Client, start_clusters
 from .cluster import NODES, Cluster
 from .consumers import NONE, consuming
 from .method import Figures, Options, alternate
 from .processes import TIMEOUT_SECONDS, BenchmarkError, cpu_seconds, wait_until
+from .web import Request, connect
 from .workloads import Subject
 
 PARTITIONS, WAITING_PULLS, IDLE_WORKERS = 12, 48, 12
 SYNC_MS = 40
 FORWARDED = "flotilla_forwarded_total"
-
-Request = Callable[..., Any]
 
 
 def singles(options: Options) -> Figures:
@@ -39,22 +36,6 @@ def singles(options: Options) -> Figures:
             yield f"job latency relative to produce latency, {SYNC_MS} ms per sync", cluster.build.name, ratio
 
 
-@contextmanager
-def _connect(cluster: Cluster, node: int) -> Iterator[Request]:
-    """Yields a function that sends a GET, or with a body a POST, and returns the response."""
-    with closing(http.client.HTTPConnection(cluster.web[node], timeout=TIMEOUT_SECONDS)) as connection:
-
-        def request(path: str, **body: object) -> Any:
-            headers = {"Content-Type": "application/json"}
-            connection.request("POST" if body else "GET", path, json.dumps(body) if body else None, headers)
-            response = connection.getresponse()
-            if response.status != 200:
-                raise BenchmarkError(f"{path} failed: {response.read()!r}")
-            return json.load(response)
-
-        yield request
-
-
 def _send(request: Request, topic: str, partitions: Sequence[int]) -> None:
     request(f"/v1/topics/{topic}/records", records=[{"value": "job", "partition": each % PARTITIONS} for each in partitions])
 
@@ -69,7 +50,7 @@ def _run_job(request: Request, topic: str) -> bool:
 
 def _backlog(options: Options, cluster: Cluster) -> Iterator[tuple[str, float]]:
     jobs = options.size(600, quick=60)
-    with cluster.temporary_topic(PARTITIONS) as topic, _connect(cluster, 0) as request:
+    with cluster.temporary_topic(PARTITIONS) as topic, connect(cluster, 0) as request:
         cluster.flotilla("queue", "create", topic, "-g", topic)
         _send(request, topic, range(5 * jobs))
         before = cluster.metric(FORWARDED)
@@ -82,14 +63,14 @@ def _waiting(options: Options, cluster: Cluster) -> Iterator[tuple[str, float]]:
     finished: SimpleQueue[None] = SimpleQueue()
 
     def work(number: int) -> None:
-        with _connect(cluster, number % len(NODES)) as request:
+        with connect(cluster, number % len(NODES)) as request:
             while not stopped.is_set():
                 if _run_job(request, topic):
                     finished.put(None)
 
     with (
         cluster.temporary_topic(PARTITIONS) as topic,
-        _connect(cluster, 0) as request,
+        connect(cluster, 0) as request,
         ThreadPoolExecutor(WAITING_PULLS) as pool,
     ):
         cluster.flotilla("queue", "create", topic, "-g", topic)
@@ -113,7 +94,7 @@ def _schemas(options: Options, cluster: Cluster) -> Iterator[tuple[str, float]]:
     """Alternates with a second cluster, which has no schemas."""
 
     def read_cost(subject: Cluster) -> float:
-        with subject.temporary_topic(1) as topic, _connect(subject, subject.leader_ids(topic)[0] - 1) as request:
+        with subject.temporary_topic(1) as topic, connect(subject, subject.leader_ids(topic)[0] - 1) as request:
             _send(request, topic, [0])
             used = cpu_seconds(subject.pids)
             for _ in range(options.size(2000, quick=200)):
@@ -121,7 +102,7 @@ def _schemas(options: Options, cluster: Cluster) -> Iterator[tuple[str, float]]:
             return cpu_seconds(subject.pids) - used
 
     count = options.size(1500, quick=50)
-    with options.run("memory") as run, _connect(cluster, 0) as request:
+    with options.run("memory") as run, connect(cluster, 0) as request:
         for number in range(count):
             schema = {"type": "fixed", "name": f"F{number}", "size": 1}
             request(f"/subjects/unrelated-{number}/versions", schema=json.dumps(schema))
