@@ -56,7 +56,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, fields @ ..], Some(34)) => topic_config::level_after::<TopicName>(fields),
         ([1, fields @ ..], Some(31)) => settings_level_after::<()>(fields),
         ([1, ..], Some(1..=3 | 16..=62 | 64..=82 | 96..=100 | 112..=125)) => FeatureLevel::OLDEST,
-        ([1, ..], Some(63)) => FeatureLevel::V0_5,
+        ([1, ..], Some(63 | 126)) => FeatureLevel::V0_5,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

@@ -555,7 +555,7 @@ impl Partition {
         let Head { log_time, log_start, .. } = self.head;
         self.message_ids.expire(log_time, log_start, UPKEEP_PER_COMMAND, &mut ruled.changes);
         self.transactions.expire(self.entries_start(), UPKEEP_PER_COMMAND, &mut ruled.changes);
-        self.queues.trim(log_start, UPKEEP_PER_COMMAND, &mut ruled.changes);
+        self.queues.trim(log_start, self.level, UPKEEP_PER_COMMAND, &mut ruled.changes);
         self.finish(ruled);
     }
 
@@ -621,6 +621,7 @@ impl Partition {
         self.queues.tracked_rows(out);
         self.queues.parking_rows(out);
         self.history.rows(out);
+        self.queues.attempts_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -650,6 +651,7 @@ impl Partition {
             | RowKind::QueueParking
             | RowKind::QueueResident
             | RowKind::QueueKey
+            | RowKind::QueueAttempts
             | RowKind::QueueSettings => self.queues.load(row),
             RowKind::History => self.history.load(row),
             RowKind::TimeResets => self.time_resets.load(row),

@@ -4,7 +4,7 @@
 //! is identified by the record's offset and the entry that made it available ([`Record::since`]). No leader delivers a
 //! record twice under one identity, so only its latest holder can settle it, also after a leader change.
 //!
-//! Start with [`Command`], then [`Queue`], one group's state in one partition. [`Policy`] is what a group asks for.
+//! Start with [`Command`], then [`Queue`], one group's state in one partition. [`Queue::standing`] returns a job's state.
 //!
 //! - Before a leader redelivers a record, the partition releases it, which gives it a new identity. Applying a settlement
 //!   therefore requires no lease, no clock and none of the leader's memory.
@@ -17,6 +17,7 @@
 //! - A cancellation does not revoke a lease, because the next record of the key would overlap with a worker that may still
 //!   run. The record is marked, and is settled when that delivery ends.
 
+mod attempts;
 mod command;
 mod definition;
 mod group;
@@ -30,8 +31,10 @@ mod rows;
 mod runs;
 mod settings;
 mod staged;
+mod standing;
 mod tracking;
 
+pub use attempts::{Attempts, LATEST_FAILURES};
 pub use command::{Command, End, Settlement};
 pub use definition::Definition;
 pub use group::{DEAD_MAX, ERROR_MAX_BYTES, FATES_MAX, PENDING_MAX, Queue, RANGES_MAX, RETURNED_MAX};
@@ -43,6 +46,7 @@ pub use policy::{
 pub use record::{Cause, Death, Record};
 pub use settings::{Setting, Settings, filter_hash, settings_digest};
 pub use staged::{Pending, Resolved, Stage, Staged, TRANSACTION_ABORTED};
+pub use standing::Standing;
 pub use tracking::{
     CONNECTION_LOST, CONSUMER_CLOSED, CONSUMER_RELEASED, Details, Fate, LEASE_EXPIRED, Lease, Tracking,
     is_crash,
@@ -141,6 +145,10 @@ impl Queues {
                     queue.drop_expired(step, if is_current { ranges } else { &[] }, touched)
                 })
             }
+            Command::LimitFates { group, max, .. } => self.update(step, group, |queue, _, touched| {
+                queue.limit_fates(*max as usize, touched);
+                Outcome::Configured { created: queue.head.created }
+            }),
             Command::Seek { group, to, rewind, .. } => {
                 self.update(step, group, |queue, step, touched| queue.seek(step, *to, *rewind, touched))
             }
@@ -305,8 +313,14 @@ impl Queues {
 
     /// The partition has no records below `log_start`. Removes at most `rows` rows of each kind and group that are of no
     /// more use.
-    pub(crate) fn trim(&mut self, log_start: Offset, rows: usize, changes: &mut WriteSet) {
-        self.update_all(changes, |queue, touched| queue.trim(log_start, rows, touched));
+    pub(crate) fn trim(
+        &mut self,
+        log_start: Offset,
+        level: FeatureLevel,
+        rows: usize,
+        changes: &mut WriteSet,
+    ) {
+        self.update_all(changes, |queue, touched| queue.trim(log_start, level, rows, touched));
     }
 
     /// Closes the offsets that no record has, so that they are neither counted nor read.
@@ -383,6 +397,10 @@ impl Queues {
                     death.at = death.at.min(now);
                 }
                 row::put(changes, RowKind::QueueRecord, &offset_key(group, *offset), &*record);
+            }
+            if queue.attempts != Attempts::default() {
+                queue.attempts.limit_times(now);
+                queue.write_attempts(group, changes);
             }
             if queue.parking.id() != 0 {
                 queue.parking.shift_back(shift);

@@ -88,11 +88,12 @@
 //! | 118 remote chunk | end offset | as row 116 | by `SealRemote`, until it is replaced or trimmed |
 //! | 119 queue tracking | group | entry and reach at its start, first offset with known fates | by the first `Define` |
 //! | 120 queue lease | group, 0, end offset | first offset, term, worker, times | before a delivery or an extension, until the delivery ends |
-//! | 121 queue fate | group, 0, end offset | first offset; cancelled, skipped, or dead with its last row 27 | when settled, until trimmed, reopened or evicted |
+//! | 121 queue fate | group, 0, end offset | first offset; cancelled, skipped, or dead with its last row 27 | when settled, until reopened or evicted |
 //! | 122 parked jobs | group | counters, first offset, version, ranges to delete | by `Park`, seeks and trims |
 //! | 123 resident job | group, 0, offset | fields of its record, its copy | by `Park`, until the job is settled or parked |
 //! | 124 waiting key | group, 0, hash of the key | | by `Park`, while the key's first parked job may be blocked |
 //! | 125 history | | time from which records may be lost, skipped ranges of offsets | by `StartHistory`, until a trim passes the ranges |
+//! | 126 queue attempts | group | last acknowledgement, failures since then, last error | by each attempt, until the group is deleted |
 
 use crate::encoding::{Field, Reader};
 use crate::outcome::Broken;
@@ -192,10 +193,11 @@ pub enum RowKind {
     QueueResident = 123,
     QueueKey = 124,
     History = 125,
+    QueueAttempts = 126,
 }
 
 impl RowKind {
-    const ALL: [Self; 89] = [
+    const ALL: [Self; 90] = [
         Self::Position,
         Self::Mark,
         Self::Level,
@@ -285,6 +287,7 @@ impl RowKind {
         Self::QueueResident,
         Self::QueueKey,
         Self::History,
+        Self::QueueAttempts,
     ];
 }
 

@@ -749,6 +749,11 @@ fn commands_and_rows_of_level_18_keep_their_bytes_and_their_level() {
         Command::Controller(controller::Command::MigrateTopics {}),
         Command::Controller(controller::Command::SetAwaitingReplicas { topic, is_awaiting: true }),
         Command::Controller(controller::Command::EraseToken { id: TokenId(1), now: 5 }),
+        Command::Queue(flotilla_machine::queue::Command::LimitFates {
+            group: group.clone(),
+            max: 64,
+            now: 5,
+        }),
         Command::Queue(flotilla_machine::queue::Command::Drop {
             group,
             created: LogIndex(2),
@@ -764,6 +769,15 @@ fn commands_and_rows_of_level_18_keep_their_bytes_and_their_level() {
         writeln!(text, "command {} {}", bytes[1], hex(&bytes)).unwrap();
     }
     for (key, value) in cluster.shard.rows().iter().filter(|(key, _)| [34, 63].contains(&key[0])) {
+        writeln!(text, "row {} {} {}", key[0], hex(key), hex(value)).unwrap();
+    }
+    let mut partition = Checked::new(Kind::Partition);
+    partition.apply(&Command::AdoptLevel(FeatureLevel::V0_5)).unwrap();
+    partition.apply(&Command::Append(crate::harness::append(10, 0))).unwrap();
+    let levels =
+        level_17_queue_commands().map(|command| of_changes(&partition.apply(&command).unwrap().changes));
+    assert_eq!(levels, [FeatureLevel::OLDEST, FeatureLevel::V0_5]);
+    for (key, value) in partition.shard.rows().iter().filter(|(key, _)| key[0] == 126) {
         writeln!(text, "row {} {} {}", key[0], hex(key), hex(value)).unwrap();
     }
     golden("level-18.golden", &text);

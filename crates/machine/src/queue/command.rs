@@ -65,6 +65,9 @@ pub enum Command {
     /// Like `Cancel`, for records that have expired. They count as dropped.
     #[kind(150, V0_5)]
     Drop { group: GroupId, created: LogIndex, ranges: Vec<(Offset, Offset)>, now: TimestampMs },
+    /// Removes the [`super::Fate`]s with the lowest offsets, until at most `max` runs are left.
+    #[kind(153, V0_5)]
+    LimitFates { group: GroupId, max: u32, now: TimestampMs },
     /// Settles records that a caller has cancelled. Has no effect if the group was recreated or rewound.
     #[kind(123, OLDEST)]
     Cancel {
@@ -174,6 +177,7 @@ impl Command {
             | Self::Seek { now, .. }
             | Self::Cancel { now, .. }
             | Self::Drop { now, .. }
+            | Self::LimitFates { now, .. }
             | Self::Define { now, .. }
             | Self::Skip { now, .. } => *now,
             Self::Stage(stage) => stage.now,

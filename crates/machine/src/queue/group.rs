@@ -19,13 +19,13 @@ use super::record::{Cause, Death, Record};
 use super::runs::Runs;
 use super::settings::Settings;
 use super::staged::Pending;
-use super::{Definition, Fate, Lease, Tracking};
+use super::{Attempts, Definition, Fate, Lease, Tracking};
 use super::{Step, offset_key};
 use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, RowKind};
 use bytes::Bytes;
-use flotilla_types::{GroupId, JobWrite, LogIndex, Offset, TimestampMs, WriteSet};
+use flotilla_types::{FeatureLevel, GroupId, JobWrite, LogIndex, Offset, TimestampMs, WriteSet};
 use room::limits_results;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,6 +61,8 @@ pub struct Queue {
     pub(super) fates: Runs<Fate>,
     pub(super) parking: Parking,
     pub(super) residents: BTreeMap<Offset, Resident>,
+    /// Empty below feature level 18.
+    pub(super) attempts: Attempts,
 }
 
 /// What most commands change.
@@ -90,6 +92,7 @@ pub(super) struct Touched {
     parking: Writes,
     residents: BTreeSet<Offset>,
     dropped: bool,
+    attempts: bool,
 }
 
 impl Queue {
@@ -111,6 +114,7 @@ impl Queue {
             fates: Runs::new(),
             parking: Parking::default(),
             residents: BTreeMap::new(),
+            attempts: Attempts::default(),
         }
     }
 
@@ -168,6 +172,11 @@ impl Queue {
         self.dropped
     }
 
+    /// Its latest attempts.
+    pub fn attempts(&self) -> &Attempts {
+        &self.attempts
+    }
+
     /// The end of the group's pause, if it is paused at `now`.
     pub fn paused_until(&self, now: TimestampMs) -> Option<TimestampMs> {
         self.paused_until.filter(|until| *until > now)
@@ -180,7 +189,7 @@ impl Queue {
         replayed.map(|(offset, record)| (*offset, record))
     }
 
-    /// Whether a record is settled or parked. Only the rows of the parked jobs distinguish the two.
+    /// Whether a record is settled or parked. [`Queue::standing`] distinguishes the two.
     pub fn is_closed(&self, offset: Offset) -> bool {
         offset < self.head.start || self.settled.end_of(offset).is_some()
     }
@@ -311,6 +320,10 @@ impl Queue {
     ) -> Settled {
         let delivery = record.expired.filter(|_| self.lease(offset).is_none()).unwrap_or(record.since);
         self.end_lease(step, (offset, &mut record), how, touched);
+        if step.level >= FeatureLevel::V0_5 && (*how == End::Acknowledged || how.failure().is_some()) {
+            self.attempts.record(how, step.now);
+            touched.attempts = true;
+        }
         match how {
             End::Acknowledged => {
                 if step.level >= crate::level::V0_4 && record.crashes() > 0 {
@@ -462,10 +475,20 @@ impl Queue {
 
     /// The partition does not have records below its log start any more. At most `rows` rows of what is below the start
     /// are removed.
-    pub(super) fn trim(&mut self, log_start: Offset, rows: usize, touched: &mut Touched) {
+    pub(super) fn trim(
+        &mut self,
+        log_start: Offset,
+        level: FeatureLevel,
+        rows: usize,
+        touched: &mut Touched,
+    ) {
         let floor = self.floor(log_start);
         self.leases.remove((Offset(0), floor), &mut touched.leases);
-        self.trim_fates(log_start, rows, touched);
+        if level >= FeatureLevel::V0_5 {
+            self.exclude_deleted(floor, touched);
+        } else {
+            self.trim_fates(log_start, rows, touched);
+        }
         if self.head.start < floor {
             self.discard_pending(..floor, touched);
             self.head.start = floor;
@@ -513,6 +536,9 @@ impl Queue {
                 None => row::delete(changes, RowKind::QueuePending, &key),
             }
         }
+        if touched.attempts {
+            self.write_attempts(id, changes);
+        }
         if touched.dropped {
             row::put(changes, RowKind::QueueDropped, id.as_str().as_bytes(), &self.dropped);
         }
@@ -524,6 +550,14 @@ impl Queue {
             }
         }
         self.write_parking(id, touched.parking, changes);
+    }
+
+    pub(super) fn write_attempts(&self, id: &GroupId, changes: &mut WriteSet) {
+        if self.attempts == Attempts::default() {
+            row::delete(changes, RowKind::QueueAttempts, id.as_str().as_bytes());
+        } else {
+            row::put(changes, RowKind::QueueAttempts, id.as_str().as_bytes(), &self.attempts);
+        }
     }
 
     fn write_parking(&self, id: &GroupId, Writes { mut rows, head, keys }: Writes, changes: &mut WriteSet) {
@@ -548,6 +582,9 @@ impl Queue {
     pub(super) fn delete(&self, id: &GroupId, changes: &mut WriteSet) {
         if self.tracking.is_some() {
             row::delete(changes, RowKind::QueueTracking, id.as_str().as_bytes());
+        }
+        if self.attempts != Attempts::default() {
+            row::delete(changes, RowKind::QueueAttempts, id.as_str().as_bytes());
         }
         self.leases.delete(RowKind::QueueLease, id, changes);
         self.fates.delete(RowKind::QueueFate, id, changes);

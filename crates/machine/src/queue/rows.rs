@@ -1,6 +1,6 @@
 //! Converts the queue groups of a partition to state rows and back.
 
-use super::{Policy, Queue, Queues};
+use super::{Attempts, Policy, Queue, Queues};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
@@ -70,6 +70,12 @@ impl Queues {
         }
     }
 
+    pub(crate) fn attempts_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        for (group, queue) in self.0.iter().filter(|(_, queue)| queue.attempts != Attempts::default()) {
+            out.push(row::row(RowKind::QueueAttempts, group.as_str().as_bytes(), &queue.attempts));
+        }
+    }
+
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         match row.kind {
             RowKind::Queue => {
@@ -104,6 +110,7 @@ impl Queues {
                 self.loaded(&group)?.pending.insert(offset, row.value()?);
             }
             RowKind::QueueTracking => self.loaded(&group_id(&row, row.id)?)?.tracking = Some(row.value()?),
+            RowKind::QueueAttempts => self.loaded(&group_id(&row, row.id)?)?.attempts = row.value()?,
             RowKind::QueueLease => {
                 let (group, end) = record_id(&row)?;
                 self.loaded(&group)?.leases.load(end, row.value()?);

@@ -1,6 +1,7 @@
 //! The rules of a tracked group: replicated leases, cancellation in any state, due times, and the fates of settled records.
 
 use super::{Queue, Touched, limits_results};
+use crate::queue::parked::VoidCause;
 use crate::queue::runs::Run;
 use crate::queue::{
     End, Fate, LEASE_EXPIRED, Lease, Outcome, Record, Refusal, Settled, Step, Tracking, is_crash,
@@ -35,16 +36,23 @@ impl Queue {
         self.fates.get(offset)
     }
 
-    /// The first offset from `from` on that is leased, has returned, was cancelled or is dead.
+    /// The number of runs with a fate.
+    pub fn fate_count(&self) -> usize {
+        self.fates.len()
+    }
+
+    /// The first offset from `from` on that is leased or has returned.
     pub fn next_tracked(&self, from: Offset) -> Option<Offset> {
-        let fate =
-            self.fates.iter_from(from).find(|(_, fate)| matches!(fate, Fate::Cancelled | Fate::Dead(_)));
-        let found = [
-            self.leases(from).next().map(|(offset, _)| offset),
-            self.returned.range(from..).next().map(|(offset, _)| *offset),
-            fate.map(|((first, _), _)| first.max(from)),
-        ];
-        found.into_iter().flatten().min()
+        let returned = self.returned.range(from..).next().map(|(offset, _)| *offset);
+        self.leases(from).next().map(|(offset, _)| offset).into_iter().chain(returned).min()
+    }
+
+    /// The first offset from `from` on that was settled as cancelled or dead.
+    pub fn next_unfinished(&self, from: Offset) -> Option<Offset> {
+        let mut fates = self.fates.iter_from(from);
+        fates
+            .find(|(_, fate)| matches!(fate, Fate::Cancelled | Fate::Dead(_)))
+            .map(|(run, _)| run.0.max(from))
     }
 
     /// Starts the tracking if necessary. The fates of the records that are settled by now count as unknown.
@@ -221,16 +229,34 @@ impl Queue {
     }
 
     pub(super) fn add_fate(&mut self, run: Run, fate: Fate, touched: &mut Touched) {
-        let Some(tracking) = &mut self.tracking else { return };
-        self.fates.insert(run, fate, &mut touched.fates);
-        while let Some(oldest) = self.fates.first().filter(|_| self.fates.len() > FATES_MAX) {
-            self.fates.remove(oldest, &mut touched.fates);
-            tracking.fates_from = tracking.fates_from.max(oldest.1);
-            touched.tracking = true;
+        if self.tracking.is_some() {
+            self.fates.insert(run, fate, &mut touched.fates);
+            self.limit_fates(FATES_MAX, touched);
         }
     }
 
-    /// Removes at most `rows` fates below the log start.
+    pub(in crate::queue) fn limit_fates(&mut self, max: usize, touched: &mut Touched) {
+        while let Some(oldest) = self.fates.first().filter(|_| self.fates.len() > max) {
+            self.fates.remove(oldest, &mut touched.fates);
+            self.raise_fates_from(oldest.1, touched);
+        }
+    }
+
+    fn raise_fates_from(&mut self, offset: Offset, touched: &mut Touched) {
+        if let Some(tracking) = self.tracking.as_mut().filter(|tracking| tracking.fates_from < offset) {
+            (tracking.fates_from, touched.tracking) = (offset, true);
+        }
+    }
+
+    /// Keeps the jobs that a trim to `floor` deletes from counting as finished.
+    pub(super) fn exclude_deleted(&mut self, floor: Offset, touched: &mut Touched) {
+        let voids = self.parking.voids().iter();
+        let parked = voids.filter(|void| matches!(void.cause, VoidCause::Trimmed | VoidCause::Dropped));
+        let end = parked.map(|void| void.to).chain((self.head.start < floor).then_some(floor)).max();
+        self.raise_fates_from(end.unwrap_or_default(), touched);
+    }
+
+    /// Removes at most `rows` fates below the log start. From feature level 18, they outlive their records.
     pub(super) fn trim_fates(&mut self, log_start: Offset, rows: usize, touched: &mut Touched) {
         for _ in 0..rows {
             let Some(run) = self.fates.first().filter(|(_, to)| *to <= log_start) else { break };
