@@ -265,6 +265,9 @@ pub struct QueuesConfig {
     #[setting(default = "2s")]
     #[serde(with = "flotilla_types::duration")]
     pub reconnect_grace: Duration,
+    /// The memory for the jobs of all groups. A smaller share makes a group use the disk sooner, and keep less history.
+    #[setting(default = "512MiB")]
+    pub memory_bytes: ByteSize,
     /// Not a setting. Tests lower the number of waiting jobs in memory, to at least 2, so that a few jobs suffice to park some.
     #[serde(skip)]
     pub window: Option<usize>,

@@ -3,7 +3,7 @@
 //! The controller has the record of each group (`manager/registry`, `manager/sync`). A partition's leader serves its groups,
 //! and replicates their leases and settlements, many per log entry. [`flotilla_machine::queue`] describes the rules of both.
 //!
-//! Start with `partition`, then read `backlog`, `delivery` and `delivery/settle`. Workers reach leaders through a stream
+//! Start with `state`, then read `backlog`, `delivery` and `delivery/settle`. Workers reach leaders through a stream
 //! (`delivery/receive`) or through any node (`delivery/pull`).
 //!
 //! | Module, from the lowest | Content |
@@ -11,8 +11,8 @@
 //! | `types` | requests, errors and other values |
 //! | `log` | `LogReader`, which reads and filters records |
 //! | `table` | the lease table, which selects the next records |
-//! | `partition` | `QueuePartition`, the leader's state of one group in one partition |
-//! | `backlog` | moves jobs between the log, the table and the store |
+//! | `state` | `State`, the leader's state machine of one group in one partition |
+//! | `partition`, `backlog` | `QueuePartition`, which owns it, and does its reads and proposals |
 //! | `manager` | `QueueManager`, which has the node's partitions and sends requests to other nodes |
 //! | `delivery` | streams, pulls and settlements |
 //! | `depth` | counts and ages of unsettled records |
@@ -32,6 +32,7 @@ mod log;
 pub(crate) mod manager;
 mod partition;
 pub mod share;
+mod state;
 mod table;
 mod types;
 
@@ -50,8 +51,8 @@ pub use delivery::settle::{SETTLEMENTS_MAX, check_settlement_count};
 pub use depth::Depth;
 pub use depth::states::JobCounts;
 pub use flotilla_machine::queue::{Backoff, Cause, LEASE_EXPIRED, Policy, Setting, Settings};
-pub use partition::outcomes::SideStats;
-pub use partition::results::{FailedAttempt, STEP, STEPS, StepResults};
+pub use state::outcomes::SideStats;
+pub use state::results::{FailedAttempt, STEP, STEPS, StepResults};
 pub use types::error::Error;
 pub use types::fields::PolicyField;
 pub use types::obstacle::Obstacle;
@@ -62,9 +63,9 @@ pub use types::stack::with_stack;
 
 pub(crate) use log::LogReader;
 pub(crate) use manager::{Local, QueueManager};
-pub(crate) use partition::release::released;
-pub(crate) use partition::results::step_of;
 pub(crate) use partition::{configure, read_queue};
+pub(crate) use state::decisions::released;
+pub(crate) use state::results::step_of;
 pub(crate) use types::names::{LETTERS_GROUP, check_group, topic_of as dead_letter_topic};
 pub(crate) use types::request::ReleaseUnsent;
 

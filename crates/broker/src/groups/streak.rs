@@ -1,10 +1,9 @@
 //! The attempts of a queue group that have failed since its last success.
 
+use flotilla_machine::queue::{Attempts, LATEST_FAILURES as FAILURES};
 use flotilla_types::TimestampMs;
 use serde::{Deserialize, Serialize};
 
-/// A group is failing after this many.
-const FAILURES: usize = 3;
 /// Older results do not count.
 const WINDOW_MS: i64 = 3_600_000;
 
@@ -21,20 +20,15 @@ pub struct Streak {
     latest: [TimestampMs; FAILURES],
 }
 
+impl From<&Attempts> for Streak {
+    fn from(attempts: &Attempts) -> Self {
+        let Attempts { succeeded_at, failures, since, .. } = *attempts;
+        let latest = std::array::from_fn(|index| attempts.failed_at.get(index).copied().unwrap_or(0));
+        Self { succeeded_at, failures, since, latest }
+    }
+}
+
 impl Streak {
-    pub(crate) fn record_success(&mut self, now: TimestampMs) {
-        *self = Self { succeeded_at: now, ..Self::default() };
-    }
-
-    pub(crate) fn record_failure(&mut self, now: TimestampMs) {
-        if self.failures == 0 {
-            self.since = now;
-        }
-        self.failures += 1;
-        self.latest.rotate_right(1);
-        self.latest[0] = now;
-    }
-
     /// The time of the last failure.
     pub fn failed_at(&self) -> TimestampMs {
         self.latest[0]
@@ -65,19 +59,21 @@ impl Streak {
         if self.since >= success {
             return self;
         }
-        let mut rest = Self::default();
-        self.latest
-            .into_iter()
-            .rev()
-            .filter(|time| *time > success)
-            .for_each(|time| rest.record_failure(time));
-        rest
+        let latest = self.latest.map(|time| if time > success { time } else { 0 });
+        let later = latest.into_iter().filter(|time| *time > 0);
+        Self {
+            succeeded_at: 0,
+            failures: later.clone().count() as u64,
+            since: later.min().unwrap_or(0),
+            latest,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use flotilla_machine::queue::End;
 
     #[test]
     fn a_group_fails_after_three_attempts_or_without_a_success() {
@@ -95,12 +91,14 @@ mod tests {
             ("---S--", 0, 2, false),
             ("---S-----", 0, 3, true),
         ] {
-            let (mut parts, mut now) = ([Streak::default(); 2], 0);
+            let (mut parts, mut now) = (<[Attempts; 2]>::default(), 0);
             for attempt in attempts.chars() {
                 now += 1000;
                 let part = &mut parts[usize::from(attempt.is_alphabetic())];
-                if "+S".contains(attempt) { part.record_success(now) } else { part.record_failure(now) }
+                let failed = End::Failed { delay_ms: 0, reason: String::new(), delivered_at: 0 };
+                part.record(if "+S".contains(attempt) { &End::Acknowledged } else { &failed }, now);
             }
+            let parts = parts.each_ref().map(Streak::from);
             let all = parts[0].merge(parts[1]);
             assert_eq!(
                 (all.failures, all.is_failing(now + idle_seconds * 1000)),

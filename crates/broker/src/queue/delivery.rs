@@ -7,19 +7,19 @@ pub(crate) mod cancelled;
 pub(crate) mod fairness;
 pub(super) mod filter;
 pub(crate) mod isolation;
-mod late;
 mod offer;
 pub(crate) mod priorities;
 pub(crate) mod pull;
 pub(super) mod receive;
 pub(crate) mod settle;
+pub(super) mod silence;
 pub(crate) mod stage;
 pub(crate) mod throttle;
 mod transactional;
 
 use super::QueueManager;
-use super::backlog::dead;
-use super::partition::{QueuePartition, Version};
+use super::partition::QueuePartition;
+use super::state::decisions::dead;
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
 use super::types::batch::{DecodedBatch, LogRecord};
 use super::types::error::Error;
@@ -79,21 +79,21 @@ impl QueueManager {
         queue: &Arc<QueuePartition>,
         request: &AcquireRequest,
     ) -> Result<Offer, Error> {
-        let is_replaced = |number| !queue.table.lock().is_latest(request.holder, number);
+        let is_replaced = |number| !queue.table().is_latest(request.holder, number);
         if request.stream.is_some_and(is_replaced) {
             return Err(Error::Replaced);
         }
         let side = request.options.side;
-        if !queue.admit_poll(side) || queue.is_read_only() {
+        if !queue.lock().admit_poll(side) || queue.is_read_only() {
             return Ok(Offer::new(queue, &[], (0, 0)));
         }
         queue.await_dead_letters(request.records).await?;
         let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
-        let version = queue.prepare_delivery((side, wanted)).await?;
-        let records = self.permitted(queue, &queue.acquire(request).0).await;
+        let version = queue.fill((side, wanted)).await?;
+        let records = self.permitted(queue, request).await;
         let now = queue.now();
         let (acquire, expires) = queue.acquire(&AcquireRequest { records, ..request.clone() });
-        let picked = queue.table.lock().pick(&acquire, now);
+        let picked = queue.table().pick(&acquire, now);
         if !picked.records.is_empty() {
             queue.wake_for(acquire.lease_until.since(self.clock.monotonic()));
         }
@@ -105,15 +105,15 @@ impl QueueManager {
         } else {
             queue.confirm_led().await?;
         }
-        queue.permits(side).spend(deliveries.len());
+        queue.lock().permits[side as usize].spend(deliveries.len());
         offer.fill(deliveries, sampled);
-        queue.note_empty(version);
+        queue.lock().note_empty(version);
         Ok(offer)
     }
 
     /// Whether a worker would get a record now.
     pub(super) async fn has_records(&self, queue: &Arc<QueuePartition>, side: Side) -> Result<bool, Error> {
-        self.has_ready(queue, side, || queue.admit_poll(side)).await
+        self.has_ready(queue, side, || queue.lock().admit_poll(side)).await
     }
 
     /// Like `has_records`, if `is_admitted` replaces the check of the pause and the rate limit.
@@ -127,26 +127,16 @@ impl QueueManager {
             if !is_admitted() || queue.is_read_only() {
                 return Ok(false);
             }
-            let version = queue.prepare_delivery((side, 1)).await?;
-            queue.note_empty(version);
-            let now = queue.now();
-            Ok(queue.table.lock().has_ready(side, now))
+            let version = queue.fill((side, 1)).await?;
+            let mut state = queue.lock();
+            state.note_empty(version);
+            Ok(state.table.has_ready(side, state.now))
         };
         queue.with_delivery_lock(check.boxed()).await
     }
 }
 
 impl QueuePartition {
-    /// Fills the table until `wanted` records are ready. Returns the partition's version from before that.
-    async fn prepare_delivery(&self, wanted: (Side, usize)) -> Result<Version, Error> {
-        self.catch_up().await?;
-        self.forget_removed();
-        self.advance_time();
-        let version = self.version();
-        self.fill(wanted.0, wanted.1).await?;
-        Ok(version)
-    }
-
     /// Waits until all leased records and `wanted` more could become dead letters, so that workers that reject records
     /// slow down to the rate at which these are stored. An unavailable dead-letter topic does not stop the delivery.
     async fn await_dead_letters(&self, wanted: usize) -> Result<(), Error> {
@@ -170,7 +160,7 @@ impl QueuePartition {
     }
 
     fn leases_after(&self, wanted: usize) -> usize {
-        let table = self.table.lock();
+        let table = self.table();
         (table.acquired() + wanted).min(table.policy().max_in_flight as usize)
     }
 
@@ -187,26 +177,6 @@ impl QueuePartition {
         // Later records may be ready.
         self.notify();
         Ok(())
-    }
-
-    /// Removes records that a trim has deleted or a seek has skipped from the table, so that they do not block others.
-    pub(super) fn forget_removed(&self) {
-        let now = self.now();
-        let mut table = self.table.lock();
-        let has_forgotten = self.read_state(Queue::start).is_ok_and(|start| table.trim(start, now));
-        drop(table);
-        if has_forgotten {
-            self.notify();
-        }
-    }
-
-    /// Marks records whose delay has ended as ready, and wakes a waiting worker.
-    pub(super) fn advance_time(&self) {
-        let now = self.now();
-        let has_ready = self.table.lock().advance_time(now);
-        if has_ready {
-            self.notify();
-        }
     }
 
     /// Limits the waits for memory, which would otherwise add up for new streams and for operations on the group.
@@ -226,8 +196,7 @@ impl QueuePartition {
     }
 
     fn acquire(&self, request: &AcquireRequest) -> (Acquire, TimestampMs) {
-        let by_policy = Duration::from_millis(self.table.lock().policy().lease_ms);
-        let lease = request.lease.unwrap_or(by_policy);
+        let lease = request.lease.unwrap_or_else(|| self.lock().lease_duration());
         let lease_until = self.env.clock.monotonic().plus(lease);
         let AcquireRequest { holder, records, is_idle, min_priority, options, .. } = *request;
         let expires = self.env.clock.wall().saturating_add_unsigned(lease.as_millis() as u64);
@@ -277,7 +246,7 @@ impl QueuePartition {
                 last.as_deref().and_then(|batch| Some((batch, batch.record(offset)?.len())))
             else {
                 // Retention or compaction has removed the record. The scan settles a gap.
-                let (now, mut table) = (self.now(), self.table.lock());
+                let (now, mut table) = (self.now(), self.table());
                 table.settled(offset, now);
                 table.rescan(offset);
                 self.notify();

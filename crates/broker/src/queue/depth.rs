@@ -14,7 +14,8 @@ mod age;
 pub(super) mod states;
 
 use super::QueueManager;
-use super::partition::{QueuePartition, read_queue};
+use super::partition::read_queue;
+use super::state::State;
 use super::table::Counts;
 use super::types::request::is_default;
 use super::types::run::Run;
@@ -80,7 +81,7 @@ struct LeaderView {
     /// The open records from this offset on have not been examined, except for `known_beyond` of them.
     examined_to: Offset,
     known_beyond: u64,
-    /// The ranges that are due to be examined again.
+    /// The ranges that are due to be read again.
     revisits: Vec<Run>,
     /// Whether parked delayed jobs may be due, and whether any parked job may be in another state.
     has_due_timer: bool,
@@ -96,7 +97,7 @@ impl QueueManager {
         let aborted = self.log.find_aborted(shard, (stable.max(start), end), INDEX_READS_MAX).await;
         let served = self.local.current(shard.id(), group);
         let unread = LeaderView { has_outdated_jobs: true, ..LeaderView::default() };
-        let mut view = served.as_deref().and_then(QueuePartition::leader_view).unwrap_or(unread);
+        let mut view = served.as_ref().and_then(|queue| queue.lock().leader_view()).unwrap_or(unread);
         let depth = read_queue(shard, group, |queue| {
             view.leased
                 .extend(queue.pending_offsets().chain(queue.leases(Offset(0)).map(|(offset, _)| offset)));
@@ -127,23 +128,20 @@ impl QueueManager {
     }
 }
 
-impl QueuePartition {
-    fn leader_view(&self) -> Option<LeaderView> {
-        self.forget_removed();
-        self.advance_time();
-        let has_outdated_jobs = self.must_refile().ok()? || self.first_void().ok()?.is_some();
-        let (now, examined_to, table) = (self.now(), self.examined_to(), self.table.lock());
-        let mut backlog = self.backlog.lock();
+impl State {
+    fn leader_view(&mut self) -> Option<LeaderView> {
+        self.refresh();
+        let (now, table) = (self.now, &self.table);
         // Only the table determines whether a record is blocked.
-        let examined_to = if table.policy().order_by_key { table.cursor() } else { examined_to };
+        let examined_to = if table.policy().order_by_key { table.cursor() } else { self.examined_to() };
         Some(LeaderView {
             leased: table.leased().collect(),
             counts: table.counts(now),
             examined_to,
             known_beyond: table.records_from(examined_to) as u64,
-            revisits: backlog.due_revisits(table.cursor(), now).collect(),
+            revisits: self.backlog.due_revisits(table.cursor(), now).chain(table.deferred.ranges()).collect(),
             has_due_timer: table.has_due_timer(now),
-            has_outdated_jobs: has_outdated_jobs || !backlog.is_loaded,
+            has_outdated_jobs: !self.backlog.is_loaded || self.stale_rows().ok()?.is_some(),
         })
     }
 }

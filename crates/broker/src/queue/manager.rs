@@ -15,11 +15,13 @@ pub(super) mod routing;
 pub(super) mod suspensions;
 pub(crate) mod sync;
 
+use super::delivery::silence::Probes;
 use super::log::LogReader;
 use super::partition::counters::Counters;
-use super::partition::limiter::Bucket;
-use super::partition::results::ResultTable;
 use super::partition::{QueuePartition, TopicPartition, refused};
+use super::state::budget::Budget;
+use super::state::limiter::Bucket;
+use super::state::results::ResultTable;
 use super::types::error::Error;
 use super::types::request::ReleaseUnsent;
 use crate::admin::Admin;
@@ -85,7 +87,9 @@ pub(crate) struct Local {
     pub(super) unsent: Arc<Mutex<Vec<ReleaseUnsent>>>,
     sync_locks: [Arc<tokio::sync::Mutex<()>>; 32],
     /// When each node last failed to report its priorities.
-    pub(super) silent_nodes: Mutex<BTreeMap<NodeId, Monotonic>>,
+    pub(super) slow_nodes: Mutex<BTreeMap<NodeId, Monotonic>>,
+    pub(super) probes: Probes,
+    pub(super) budget: Arc<Budget>,
     /// When the tenants of each group were last found to wait in equally many partitions.
     pub(super) even_groups: Mutex<BTreeMap<GroupId, Monotonic>>,
     pub(super) counters: Counters,
@@ -129,7 +133,8 @@ impl Local {
 
     /// The groups that have workers, or records in flight.
     pub(super) fn used(&self) -> BTreeSet<GroupId> {
-        let is_used = |queue: &Arc<QueuePartition>| queue.workers() > 0 || queue.table.lock().acquired() > 0;
+        let is_used =
+            |queue: &Arc<QueuePartition>| queue.lock().workers() > 0 || queue.table().acquired() > 0;
         self.all().into_iter().filter(is_used).map(|queue| queue.group.clone()).collect()
     }
 

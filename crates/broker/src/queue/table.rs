@@ -3,11 +3,12 @@
 //!
 //! 1. Records enter from the log or from the store ([`Table::learn`]), as `sources` requests them. Each one is ready,
 //!    delayed, or blocked by an earlier record of its key.
-//! 2. Those that would wait for long leave again, to be parked (`window`).
+//! 2. Those that would wait for long leave again, to be parked (`window`), or do not enter yet (`deferred`).
 //! 3. Ready records are leased to workers ([`Table::pick`]), in log order or by priority and tenant (`order`).
 //! 4. The replicated outcome of a delivery is applied with [`Table::settled`] or [`Table::returned`].
 
 mod breakers;
+mod deferred;
 mod isolation;
 mod keys;
 mod leases;
@@ -21,11 +22,12 @@ mod tenants;
 mod unique;
 mod window;
 
+pub(super) use deferred::Part;
 pub(super) use lines::FirstParked;
 pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
 pub(super) use ranking::Class;
 pub(super) use sources::{LineRead, Source};
-pub(super) use window::Outgoing;
+pub(super) use window::{Admission, Outgoing};
 
 use super::types::request::{PRIORITY_MAX, Side, StreamOptions};
 use flotilla_machine::queue::parked::Fields;
@@ -46,7 +48,7 @@ pub(super) type UniqueKey = (u64, u64);
 /// The holder of a lease that was restored without a stream.
 pub(super) const NO_STREAM: Holder = 0;
 
-/// The default of a table's window: twice the largest delivery.
+/// The largest window of a table: twice the largest delivery.
 pub(super) const WINDOW: usize = 2_048;
 
 /// A worker's exclusive, time-limited hold on a record.
@@ -62,6 +64,12 @@ pub(super) struct Lease {
     pub side: Option<Side>,
     /// An earlier leader granted it.
     pub is_inherited: bool,
+}
+
+impl Lease {
+    pub const fn new(holder: Holder, until: Monotonic, delivered_at: TimestampMs) -> Self {
+        Self { holder, until, delivered_at, is_unconfirmed: false, side: None, is_inherited: false }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,6 +134,11 @@ pub(super) struct Table {
     /// The number of waiting records that it aims to keep: of the ready ones of each priority, of the blocked ones, and of
     /// the delayed ones.
     window: usize,
+    /// The largest window since the table was last shrunk.
+    sized_for: usize,
+    /// The number of tenants that may be unable to receive a job.
+    withheld_max: usize,
+    pub deferred: deferred::Deferred,
     /// All records below this offset have been scanned.
     cursor: Offset,
     /// The cursor, or the highest offset if no open record follows it.
@@ -183,9 +196,12 @@ pub(super) struct Table {
 impl Table {
     pub fn new(policy: Policy, start: Offset) -> Self {
         Self {
+            withheld_max: policy.max_in_flight as usize,
             policy,
             settings: Settings::default(),
             window: WINDOW,
+            sized_for: 0,
+            deferred: deferred::Deferred::default(),
             cursor: start,
             unread_from: Offset(u64::MAX),
             reopened: None,
@@ -226,10 +242,6 @@ impl Table {
         &self.settings
     }
 
-    pub fn with_window(self, window: usize) -> Self {
-        Self { window, ..self }
-    }
-
     /// Sets the settings of a table that has not scanned any record.
     pub fn with_settings(mut self, settings: Settings) -> Self {
         self.settings = settings;
@@ -248,7 +260,8 @@ impl Table {
 
     /// A new table with another policy. Workers keep their leases, and all other records are rescanned.
     pub fn with_policy(&mut self, policy: Policy, start: Offset) -> Self {
-        let mut table = Self::new(policy, start).with_window(self.window);
+        let mut table = Self::new(policy, start);
+        table.set_window(self.window);
         table.releases = std::mem::take(&mut self.releases);
         table.streams = std::mem::take(&mut self.streams);
         for (_, offset) in &self.leases {
@@ -273,6 +286,10 @@ impl Table {
     /// All records below this offset have been scanned.
     pub fn cursor(&self) -> Offset {
         self.cursor
+    }
+
+    pub fn records(&self) -> usize {
+        self.entries.len()
     }
 
     /// The number of records from `from` on.
@@ -305,7 +322,9 @@ impl Table {
 
     /// Whether the scan has passed an open record that is not in the table, which means that a result was missed.
     pub fn misses(&self, open: Offset) -> bool {
-        open < self.cursor && !self.entries.contains_key(&open)
+        open < self.cursor
+            && !self.entries.contains_key(&open)
+            && !self.deferred.ranges().any(|(from, to)| (from..to).contains(&open))
     }
 
     /// Adds an unsettled record, with its replicated state in cluster time.
@@ -509,7 +528,7 @@ impl Table {
         self.policy.order_by_key && self.cursor < self.claimed_to
     }
 
-    fn has_room(&self) -> bool {
+    pub fn has_room(&self) -> bool {
         self.leases.len() < self.policy.max_in_flight as usize
     }
 
@@ -521,9 +540,13 @@ impl Table {
         }
     }
 
-    /// The log index in a record's delivery id, its number of failures, and its trace.
-    pub fn known(&self, offset: Offset) -> Option<(LogIndex, u32, Option<TraceContext>)> {
-        self.entries.get(&offset).map(|entry| (entry.since, entry.failures, entry.fields.trace))
+    /// The log index in a record's delivery id, and its number of failures.
+    pub fn known(&self, offset: Offset) -> Option<(LogIndex, u32)> {
+        self.entries.get(&offset).map(|entry| (entry.since, entry.failures))
+    }
+
+    pub fn trace(&self, offset: Offset) -> Option<TraceContext> {
+        self.entries.get(&offset)?.fields.trace
     }
 
     /// Applies a replicated settlement that made a record available again.
@@ -550,7 +573,12 @@ impl Table {
     /// Removes a record that is settled or is about to be dead-lettered.
     pub fn settled(&mut self, offset: Offset, now: TimestampMs) {
         self.releases.remove(&offset);
+        let has_deferred = self.deferred.ranges().next().is_some();
+        let fields = if has_deferred { self.fields(offset).copied() } else { None };
         self.remove(offset, now);
+        if let Some(fields) = fields {
+            self.wake_deferred(&fields);
+        }
     }
 
     fn remove(&mut self, offset: Offset, now: TimestampMs) {
@@ -619,7 +647,8 @@ impl Table {
     /// When the first delay ends, including those of parked jobs unless workers have enough to do.
     pub fn next_ready(&self) -> Option<TimestampMs> {
         let parked = self.next_timer.filter(|_| !self.has_full_window());
-        self.first_delayed().map(|(until, _)| until).into_iter().chain(parked).min()
+        let deferred = self.deferred_times().map(|(due, _)| due);
+        self.first_delayed().map(|(until, _)| until).into_iter().chain(parked).chain(deferred).min()
     }
 }
 

@@ -4,6 +4,8 @@ mod acls;
 mod ahead;
 mod attempts;
 mod backlogs;
+mod budget;
+mod bursts;
 mod canaries;
 mod cancel;
 mod changes;

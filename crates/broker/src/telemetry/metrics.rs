@@ -423,6 +423,8 @@ flotilla_types::metrics! {
         register("flotilla_queue_dropped_records", "Records deleted before a queue group settled them, by cause: `size`, `delay` or `trim`. Counted once per group");
     queue_past_retention: Newest<GroupPartitionLabels, Gauge> =
         register("flotilla_queue_past_retention_records", "Records that a queue group keeps past the retention time, in partitions led by this node. Absent if it only waits for delayed jobs");
+    queue_memory_bytes: Gauge =
+        register("flotilla_queue_memory_bytes", "Estimated memory of the waiting and leased jobs in partitions led by this node. They may use half of `broker.queues.memory_bytes`");
     queue_waiting: Gauge = register("flotilla_queue_waiting", "Workers waiting for a record in `Pull`");
     queue_depth: Newest<QueueDepthLabels, Gauge> =
         register("flotilla_queue_depth_records", "Unsettled records of a queue group, by state, in partitions led by this node. States: `available`, `acquired`, `delayed`, `blocked`, `archiving`, `in_transaction`");

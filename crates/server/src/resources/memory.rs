@@ -58,6 +58,7 @@ pub(super) fn divide(config: &mut Config, limit: u64) {
         (&mut raft_cache, ByteSize(default.raft.cache_node_bytes as u64), 32, 8),
         (&mut broker.tail_bytes, default.broker.tail_bytes, 32, 8),
         (&mut broker.read_bytes, default.broker.read_bytes, 8, 32),
+        (&mut broker.queues.memory_bytes, default.broker.queues.memory_bytes, 8, 16),
         (&mut broker.produce_in_flight_bytes, default.broker.produce_in_flight_bytes, 16, 16),
         (&mut broker.compaction.map_bytes, default.broker.compaction.map_bytes, 32, 4),
         (&mut broker.groups.offsets_bytes, default.broker.groups.offsets_bytes, 32, 4),

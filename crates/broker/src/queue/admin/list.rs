@@ -107,7 +107,7 @@ declare_request! {
         let mut workers = BTreeMap::new();
         for queue in queues.local.all().iter().filter(|queue| request.groups.contains(&queue.group)) {
             let most: &mut u64 = workers.entry(queue.group.clone()).or_default();
-            *most = queue.workers().max(*most);
+            *most = queue.lock().workers().max(*most);
         }
         Ok(workers)
     }
@@ -233,9 +233,9 @@ impl QueueManager {
     /// The status of a group in a partition that this node leads.
     pub(crate) fn status_here(&self, shard: &Shard, group: &GroupId, depth: &Depth) -> GroupStatus {
         let (served, now) = (self.local.find(&(shard.id(), group.clone())), self.clock.wall());
-        let workers = served.as_ref().map_or(0, |queue| queue.workers());
+        let workers = served.as_ref().map_or(0, |queue| queue.lock().workers());
         let streak = self.attempts_here(shard, group).streak;
-        let is_used = depth.acquired > 0 || served.is_some_and(|queue| queue.is_polled());
+        let is_used = depth.acquired > 0 || served.is_some_and(|queue| queue.lock().is_polled());
         let paused_until = read_queue(shard, group, |queue| queue.paused_until(now)).flatten();
         GroupStatus::of_queue(workers, is_used, paused_until.is_some(), streak)
     }

@@ -4,10 +4,16 @@ use crate::groups::streak::Streak;
 use crate::queue::QueueManager;
 use crate::queue::depth::Depth;
 use crate::queue::depth::states::JobCounts;
-use crate::queue::partition::attempts::Attempts;
 use crate::queue::partition::read_queue;
+use crate::queue::state::results::headline;
 use flotilla_raft::Shard;
 use flotilla_types::GroupId;
+
+pub(in crate::queue) struct Attempts {
+    pub streak: Streak,
+    /// Of the last failure in the streak.
+    pub last_error: String,
+}
 
 impl QueueManager {
     /// The second argument of [`JobCounts::new`].
@@ -21,11 +27,10 @@ impl QueueManager {
     }
 
     pub(in crate::queue) fn attempts_here(&self, shard: &Shard, group: &GroupId) -> Attempts {
-        let seen = self.local.current(shard.id(), group).map(|queue| queue.attempts.lock().clone());
-        seen.filter(|attempts| attempts.streak != Streak::default()).unwrap_or_else(|| {
-            let (end, now) = (shard.progress().high_watermark, self.clock.wall());
-            read_queue(shard, group, |queue| Attempts::infer(queue, end, now)).unwrap_or_default()
-        })
+        let seen = self.local.current(shard.id(), group).map(|queue| queue.lock().attempts.clone());
+        let attempts =
+            seen.or_else(|| read_queue(shard, group, |queue| queue.attempts().clone())).unwrap_or_default();
+        Attempts { streak: Streak::from(&attempts), last_error: headline(&attempts.last_error) }
     }
 
     /// The error of the last attempt in a partition that this node leads, if that has failed.

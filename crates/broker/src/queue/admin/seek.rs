@@ -139,7 +139,7 @@ impl QueuePartition {
     /// Removes the skipped records from the table, and notifies the workers that hold them.
     fn skip_to(&self, to: Offset) {
         let now = self.now();
-        self.table.lock().skip_to(to, now);
+        self.table().skip_to(to, now);
         self.notify();
         self.notify_all();
     }

@@ -8,8 +8,8 @@ use crate::groups::streak::Streak;
 use crate::queue::QueueManager;
 use crate::queue::depth::Depth;
 use crate::queue::depth::states::JobCounts;
-use crate::queue::partition::outcomes::SideStats;
 use crate::queue::partition::read_queue;
+use crate::queue::state::outcomes::SideStats;
 use crate::queue::types::error::Error;
 use crate::queue::types::obstacle::Obstacle;
 use crate::queue::types::request::is_default;
@@ -219,10 +219,10 @@ impl QueueManager {
                 None => self.depth_of_log(shard).await,
             };
             let served = self.local.find(&(*id, group.clone()));
-            let workers = served.as_ref().map_or(0, |queue| queue.workers());
+            let workers = served.as_ref().map_or(0, |queue| queue.lock().workers());
             let now = self.clock.wall();
             let (is_throttled, limiter_error) =
-                served.as_ref().map(|queue| queue.throttling()).unwrap_or_default();
+                served.as_ref().map(|queue| queue.lock().throttling()).unwrap_or_default();
             let attempts = self.attempts_here(shard, group);
             summaries.push(QueueSummary {
                 retrying: self.retrying_here(shard, group),
@@ -244,10 +244,10 @@ impl QueueManager {
                 is_throttled,
                 pending_commit: pending_commit(shard, group),
                 is_restoring: self.check_writable(*id).is_err(),
-                obstacle: served.as_ref().and_then(|queue| queue.table.lock().obstacle()),
+                obstacle: served.as_ref().and_then(|queue| queue.table().obstacle()),
                 limiter_error,
-                sides: served.as_ref().and_then(|queue| queue.side_stats()),
-                is_polled: served.is_some_and(|queue| queue.is_polled()),
+                sides: served.as_ref().and_then(|queue| queue.lock().side_stats()),
+                is_polled: served.is_some_and(|queue| queue.lock().is_polled()),
             });
         }
         summaries

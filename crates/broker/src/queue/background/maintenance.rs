@@ -2,8 +2,9 @@
 
 use crate::core::{ForcedTrim, of_queues};
 use crate::queue::QueueManager;
-use crate::queue::partition::release::released;
-use crate::queue::partition::{MAINTENANCE_INTERVAL, QueuePartition};
+use crate::queue::partition::QueuePartition;
+use crate::queue::state::MAINTENANCE_INTERVAL;
+use crate::queue::state::decisions::released;
 use crate::queue::types::names::{LABEL, LETTERS_GROUP};
 use crate::telemetry::metrics::{GroupPartitionLabels, QueueDepthLabels};
 use flotilla_machine::controller::Controller;
@@ -14,10 +15,6 @@ use std::time::Duration;
 
 /// The shortest interval between rounds, so that leases with similar deadlines expire in one batch.
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
-/// The backoff before a failed attempt to expire a lease is repeated.
-const EXPIRY_BACKOFF: Duration = Duration::from_secs(1);
-/// The maximum number of leases that one round expires per group and partition.
-const EXPIRY_BATCH_MAX: usize = 1_000;
 /// The maximum number of pairs of group and partition that get their own metric series.
 const REPORTED_MAX: usize = 1_000;
 
@@ -51,17 +48,20 @@ impl QueueManager {
             let now = self.clock.monotonic();
             if measured.is_none_or(|at| now.since(at) >= MAINTENANCE_INTERVAL) {
                 for queue in self.local.all() {
-                    if let Some(missed) = queue.missed() {
+                    queue.adopt_level();
+                    let missed = queue.lock().missed();
+                    if let Some(missed) = missed {
                         self.background.spawn(async move { queue.recover_missed(missed).await });
                     }
                 }
                 self.update_queue_metrics().await;
+                self.metrics.queue_memory_bytes.set(self.local.budget.used() as i64);
                 self.update_canary_series(&mut canaries);
                 self.local.counters.remove_unused(&self.metrics);
                 self.local.buckets.lock().retain(|_, bucket| !bucket.is_idle(now));
                 measured = Some(now);
             }
-            let next = self.local.all().iter().filter_map(|queue| queue.table.lock().next_expiry()).min();
+            let next = self.local.all().iter().filter_map(|queue| queue.table().next_expiry()).min();
             let wait = next.map_or(MAINTENANCE_INTERVAL, |at| {
                 at.since(self.clock.monotonic()).min(MAINTENANCE_INTERVAL)
             });
@@ -73,27 +73,30 @@ impl QueueManager {
     }
 
     fn maintain(self: &Arc<Self>, queue: &Arc<QueuePartition>) {
-        if queue.take_clock_set_back() {
+        if queue.lock().take_clock_set_back() {
             let queue = Arc::clone(queue);
             self.background.spawn(async move { queue.adopt().await });
         }
-        queue.forget_removed();
+        queue.lock().refresh();
         if queue.read_state(|state| state.dead().next().is_some()).unwrap_or(false) {
             self.spawn_dead_lettering((queue.id(), queue.group.clone()));
         }
         if queue.group.as_str() == LETTERS_GROUP && !queue.is_read_only() {
             self.trim_handled(queue);
         }
-        let now = self.clock.monotonic();
-        let mut overdue = queue.table.lock().overdue(now, now.plus(EXPIRY_BACKOFF), EXPIRY_BATCH_MAX);
-        // The transaction's timeout replaces the lease of a record with a pending settlement.
-        overdue.retain(|(offset, ..)| {
-            queue.read_state(|state| state.pending(*offset).is_none()).unwrap_or(true)
-        });
-        if !overdue.is_empty() && !queue.is_read_only() {
-            let queue = Arc::clone(queue);
-            self.background
-                .spawn(async move { queue.expire_leases(overdue, now.plus(EXPIRY_BACKOFF)).await });
+        let (is_read_only, mut state) = (queue.is_read_only(), queue.lock());
+        let (leases, settlements): (Vec<_>, Vec<_>) = state.expire_leases().into_iter().unzip();
+        if !leases.is_empty() && !is_read_only {
+            // An extension has either changed the table by now, or follows the expiry in the log and is refused.
+            let (responses, queue) = (queue.enqueue(&mut state, settlements), Arc::clone(queue));
+            self.background.spawn(async move {
+                let (ended, result) = queue.report_lost(leases, responses).await;
+                if let Err(error) = result {
+                    tracing::debug!(group = %queue.group, %error, "cannot expire leases yet");
+                }
+                queue.env.core.metrics.queue_leases_expired.inc_by(ended);
+                queue.count("lease_expired", ended);
+            });
         }
     }
 
@@ -190,7 +193,7 @@ impl QueuePartition {
             // Retention has passed it, so no scan would find it.
             self.adopt().await.ok();
         } else {
-            self.table.lock().rescan(missed.0);
+            self.table().rescan(missed.0);
             self.notify();
         }
     }

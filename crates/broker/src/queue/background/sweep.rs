@@ -6,6 +6,7 @@ use crate::core::of_queues;
 use crate::fetch::Isolation;
 use crate::queue::QueueManager;
 use crate::queue::partition::{QueuePartition, read_queue};
+use crate::queue::state::budget::FATES_MIN;
 use crate::queue::types::names::LETTERS_GROUP;
 use flotilla_machine::queue::Queue;
 use flotilla_raft::Shard;
@@ -13,6 +14,7 @@ use flotilla_types::{GroupId, Offset, ShardId};
 use futures::stream::{self, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The interval between sweeps.
@@ -35,12 +37,14 @@ impl QueueManager {
             let mut pending = self.backlogs_with_work().await;
             // Each round takes one step per group, so that a large backlog does not delay the others.
             while !pending.is_empty() && self.clock.monotonic().since(started) < SWEEP_INTERVAL {
+                self.local.budget.is_sweeping.store(true, Ordering::Relaxed);
                 let round = self.clock.monotonic();
                 let steps = stream::iter(pending.into_iter().map(step).collect::<Vec<_>>());
                 pending =
                     steps.buffered(CONCURRENCY).collect::<Vec<_>>().await.into_iter().flatten().collect();
                 tokio::time::sleep(self.clock.monotonic().since(round).min(PAUSE_MAX)).await;
             }
+            self.local.budget.is_sweeping.store(!pending.is_empty(), Ordering::Relaxed);
             wait = SWEEP_INTERVAL.saturating_sub(self.clock.monotonic().since(started));
         }
     }
@@ -93,9 +97,12 @@ fn end_of(shard: &Shard) -> Offset {
     crate::fetch::bound(Isolation::ReadCommitted, &shard.progress())
 }
 
-/// Invalid jobs and listed keys can remain after the last job.
+/// Invalid jobs, listed keys and fates can remain after the last job.
 fn has_backlog(queue: &Queue, end: Offset) -> bool {
-    queue.start() < end || queue.parking().first().is_some() || !queue.parking().keys().is_empty()
+    queue.start() < end
+        || queue.parking().first().is_some()
+        || !queue.parking().keys().is_empty()
+        || queue.fate_count() > FATES_MIN
 }
 
 /// Returns the group if it has more work.

@@ -4,8 +4,8 @@
 //! producer API is covered, and other groups still receive the record. A job is skipped only in favor of one that starts
 //! after it was stored. The cost is one lookup per key, in the table or in the index of the parked jobs.
 
-use super::load::Found;
 use crate::queue::partition::QueuePartition;
+use crate::queue::state::reads::Found;
 use crate::queue::table::UniqueKey;
 use crate::queue::types::error::Error;
 use flotilla_machine::queue::parked::{Fields, Index};
@@ -16,13 +16,15 @@ use std::collections::{BTreeMap, BTreeSet};
 impl QueuePartition {
     /// Settles the duplicates among the jobs of one read, and removes them from the list.
     pub(super) async fn skip_duplicates(&self, jobs: &mut Vec<Found>) -> Result<(), Error> {
-        if !self.table.lock().settings().is_unique() {
+        if !self.table().settings().is_unique() {
             return Ok(());
         }
         let duplicates = self.find_duplicates(jobs).await?;
         let runs = duplicates.chunk_by(|a, b| a.next() == *b);
         let skip = |run: &[Offset]| Settlement::Duplicates { from: run[0], to: run[run.len() - 1].next() };
-        self.settle_now(runs.map(skip).collect()).await?;
+        if !duplicates.is_empty() {
+            self.propose(runs.map(skip).collect()).await?;
+        }
         self.count("duplicate", duplicates.len() as u64);
         jobs.retain(|job| duplicates.binary_search(&job.offset).is_err());
         Ok(())
@@ -31,12 +33,12 @@ impl QueuePartition {
     #[crate::boxed]
     async fn find_duplicates(&self, jobs: &[Found]) -> Result<Vec<Offset>, Error> {
         let keyed: Vec<(UniqueKey, &Found)> = {
-            let table = self.table.lock();
+            let table = self.table();
             let unknown = jobs.iter().filter(|job| !job.is_excluded && table.fields(job.offset).is_none());
             unknown.filter_map(|job| Some((table.unique_key(&job.fields)?, job))).collect()
         };
         let mut first = self.first_waiting(keyed.iter().map(|(key, _)| *key).collect()).await?;
-        let (now, table) = (self.now(), self.table.lock());
+        let (now, table) = (self.now(), self.table());
         self.read_state(|state| {
             let mut duplicates = Vec::new();
             let is_waiting = |offset| !state.is_closed(offset) && will_run(state.record(offset));
@@ -61,7 +63,7 @@ impl QueuePartition {
         if keys.is_empty() || !self.has_parked_jobs()? {
             return Ok(BTreeMap::new());
         }
-        let (now, voids) = (self.now(), self.with_parking(|parking| parking.voids().to_vec())?);
+        let (now, voids) = (self.now(), self.read_state(|queue| queue.parking().voids().to_vec())?);
         self.read_rows(move |rows| {
             let mut found = BTreeMap::new();
             for key in keys {

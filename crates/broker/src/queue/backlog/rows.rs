@@ -3,12 +3,13 @@
 use crate::core::pool::WhenFull;
 use crate::fetch;
 use crate::queue::partition::QueuePartition;
-use crate::queue::table::FirstParked;
+use crate::queue::state::plan::{PAGE, Position, Query};
+use crate::queue::table::{FirstParked, LineRead};
 use crate::queue::types::error::Error;
 use crate::queue::types::run::Run;
 use crate::routes::RouteError;
 use bytes::Bytes;
-use flotilla_machine::queue::parked::{Index, Job, Key, Parking};
+use flotilla_machine::queue::parked::{Index, Job, Key};
 use flotilla_store::{ReadError, Store};
 use flotilla_types::{Offset, ShardId};
 use std::collections::BTreeSet;
@@ -16,6 +17,8 @@ use std::sync::Arc;
 
 /// After this many further rows of a line, a seek to the next line is cheaper than reading on.
 const SKIPPED_ROWS_MAX: usize = 8;
+/// Delayed jobs are taken this long before they are due, so that they share a commit and are not late by one.
+const EARLY_MS: i64 = 1_000;
 
 /// Its methods block.
 pub(in crate::queue) struct Rows {
@@ -27,22 +30,14 @@ pub(in crate::queue) struct Rows {
 }
 
 impl QueuePartition {
-    /// Reads the counters and positions of the parked jobs.
-    pub(in crate::queue) fn with_parking<T>(&self, read: impl FnOnce(&Parking) -> T) -> Result<T, Error> {
-        self.read_state(|state| read(state.parking()))
-    }
-
-    pub(in crate::queue) fn has_parked_jobs(&self) -> Result<bool, Error> {
-        self.with_parking(|parking| parking.totals().jobs() > 0)
-    }
-
     /// Runs `read` on the pool, once the store has the rows of all applied commands.
     pub(in crate::queue) async fn read_rows<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Rows) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, Error> {
         let core = &self.env.core;
-        let (id, version, first) = self.with_parking(|of| (of.id(), of.version(), of.first()))?;
+        let (id, version, first) = self
+            .read_state(|queue| (queue.parking().id(), queue.parking().version(), queue.parking().first()))?;
         let stored = tokio::time::timeout(core.config.forward_timeout, self.shard.wait_until_stored(version));
         stored.await.map_err(|_| Error::Unavailable("its parked jobs were not stored in time".to_owned()))?;
         let store = core.serving().map_err(RouteError::Quarantined)?.store.clone();
@@ -51,7 +46,7 @@ impl QueuePartition {
         let result = result.map_err(|full| fetch::Error::Overloaded(full.0))?;
         if let Err(error @ ReadError::Corrupt { .. }) = &result {
             // A deposed leader may have read rows that its successor has changed.
-            if self.with_parking(Parking::version) == Ok(version) && self.is_current() {
+            if self.read_state(|queue| queue.parking().version()) == Ok(version) && self.is_current() {
                 core.suspect(self.id(), &error.to_string());
             }
         }
@@ -60,6 +55,67 @@ impl QueuePartition {
 }
 
 impl Rows {
+    pub fn select(&self, query: Query) -> Result<(Vec<Job>, Position), ReadError> {
+        let mut offsets = Vec::new();
+        let position = match query {
+            Query::Lines(reads) => {
+                let mut starts = Vec::new();
+                for LineRead { class, from, jobs } in reads {
+                    let line = self.offsets((Index::Line(class.priority), class.tenant), from, jobs + 1)?;
+                    starts.push((class, line.get(jobs).copied()));
+                    offsets.extend(line.into_iter().take(jobs));
+                    if offsets.len() >= 2 * PAGE {
+                        break;
+                    }
+                }
+                Position::Lines(starts)
+            }
+            Query::CountLines { priority, max } => {
+                let starts = self.line_starts(priority, 0, max + 1)?;
+                Position::Counted(priority, Some(starts).filter(|starts| starts.len() <= max))
+            }
+            Query::Turn { priority, tenant, lines, except } => {
+                let starts = self.line_starts(priority, tenant, lines + 1)?;
+                let due = starts.iter().take(lines).filter(|(tenant, _)| !except.contains(tenant));
+                offsets.extend(due.map(|(_, offset)| *offset));
+                Position::Turn(priority, starts.get(lines).map(|(tenant, _)| *tenant))
+            }
+            Query::Keys { keys, jobs } => {
+                let mut empty = Vec::new();
+                for (key, from) in keys {
+                    let of_key = self.offsets((Index::Keys, key), from, jobs)?;
+                    empty.extend(of_key.is_empty().then_some(key));
+                    offsets.extend(of_key);
+                }
+                Position::EmptyKeys(empty)
+            }
+            Query::Index { from, due, early, max } => {
+                let keys = self.keys(from, max + 1)?;
+                let until =
+                    |ahead: i64| keys.partition_point(|key| due.is_none_or(|due| key.time() <= due + ahead));
+                let count = until(EARLY_MS).min(until(0) + early).min(max);
+                offsets.extend(keys[..count].iter().map(|key| key.offset));
+                Position::Index {
+                    index: from.index,
+                    next: keys.get(count).copied(),
+                    has_more: count < until(0),
+                }
+            }
+            Query::Void(void) => {
+                let (jobs, end) = self.page((void.from, void.to), 2 * PAGE, |_| true)?;
+                return Ok((jobs, Position::Swept(end)));
+            }
+            Query::Outdated { from, layout } => {
+                let (jobs, end) =
+                    self.page((from, Offset(u64::MAX)), PAGE, |job| job.fields.layout != layout)?;
+                return Ok((jobs, Position::Refiled(end)));
+            }
+        };
+        offsets.sort_unstable();
+        let read = |offset| self.job(offset)?.ok_or_else(|| self.corrupt(offset, "is missing"));
+        Ok((offsets.into_iter().map(read).collect::<Result<_, _>>()?, position))
+    }
+
     /// Visits the rows from `from` up to `to`, exclusive, while `visit` returns `true`.
     pub fn scan(
         &self,
@@ -112,12 +168,6 @@ impl Rows {
         value
             .map(|value| Job::decode(&value).ok_or_else(|| self.corrupt(offset, "is unreadable")))
             .transpose()
-    }
-
-    /// The jobs that other rows refer to.
-    pub fn jobs(&self, offsets: impl IntoIterator<Item = Offset>) -> Result<Vec<Job>, ReadError> {
-        let read = |offset| self.job(offset)?.ok_or_else(|| self.corrupt(offset, "is missing"));
-        offsets.into_iter().map(read).collect()
     }
 
     /// Visits the jobs of a range while `visit` returns `true`.

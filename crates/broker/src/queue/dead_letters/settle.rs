@@ -66,12 +66,11 @@ impl QueueManager {
         self.check_writable(shard)?;
         let queue = self.serve(shard, group).await?;
         let _suspended = self.suspend_trims(shard);
-        let reopen = |offset: &Offset| Settlement::Reopen { offset: *offset };
         let started = self.clock.monotonic();
         let (mut open, mut left) = (Vec::with_capacity(offsets.len()), offsets.to_vec());
         let mut full = None;
         loop {
-            let results = queue.settle(left.iter().map(reopen).collect()).await;
+            let results = queue.reopen(left.clone()).await?;
             let mut dead = Vec::new();
             for (offset, result) in left.into_iter().zip(results) {
                 match result {

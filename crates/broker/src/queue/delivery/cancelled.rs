@@ -1,14 +1,12 @@
-//! Reports the cancellation of leased jobs to their workers: on their streams, and in the results of extensions.
+//! Reports the cancellation of leased jobs to their workers, in the results of extensions.
 
 use super::settle::checked_id;
 use crate::forward::{Retry, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::PartitionLeader;
-use crate::queue::partition::QueuePartition;
-use crate::queue::types::error::Error;
+use crate::queue::state::leases::is_cancelled;
 use crate::queue::types::request::{Outcome, Settlement};
 use bytes::Bytes;
-use flotilla_machine::queue::{Queue, Record};
 use flotilla_types::{GroupId, Offset, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +20,6 @@ declare_request! {
         let queue = queues.serve(shard, &group).await?;
         queue.read_state(|state| offsets.into_iter().filter(|offset| is_cancelled(state, *offset)).collect())
     }
-}
-
-fn is_cancelled(state: &Queue, offset: Offset) -> bool {
-    state.record(offset).is_some_and(Record::is_cancelled)
 }
 
 impl QueueManager {
@@ -48,23 +42,5 @@ impl QueueManager {
             cancelled.extend(offsets.iter().flatten().filter_map(|offset| ids.get(offset).copied().cloned()));
         }
         cancelled
-    }
-}
-
-impl QueuePartition {
-    /// Notifies the streams that hold cancelled jobs among these.
-    pub(in crate::queue) fn report_cancelled(
-        &self,
-        leased: impl Iterator<Item = Offset>,
-    ) -> Result<(), Error> {
-        let mut table = self.table.lock();
-        let cancelled: Vec<Offset> =
-            self.read_state(|state| leased.filter(|offset| is_cancelled(state, *offset)).collect())?;
-        cancelled.iter().for_each(|offset| table.report_cancelled(*offset));
-        drop(table);
-        if !cancelled.is_empty() {
-            self.notify_all();
-        }
-        Ok(())
     }
 }

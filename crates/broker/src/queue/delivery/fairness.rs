@@ -31,7 +31,7 @@ declare_request! {
     handle: |GetTenants { group, shards, side, holder }, queues: &QueueManager| -> Vec<Waiting> {
         let mut found = Vec::new();
         for queue in queues.with_records(&group, shards, side, holder).await {
-            let (now, table) = (queue.now(), queue.table.lock());
+            let (now, table) = (queue.now(), queue.table());
             let next = table.next_tenants(holder, side, TENANTS_MAX + 1, now);
             found.extend(next.map(|(priority, tenants)| (priority, tenants, table.deliveries)));
         }
@@ -100,7 +100,7 @@ impl QueueManager {
             return Spread::default();
         }
         let request = |shards| GetTenants { group: group.clone(), shards, side, holder };
-        let spread = Spread::of(&self.query_leaders(leaders, request).await.concat());
+        let spread = Spread::of(&self.query_leaders(group, leaders, request).await.concat());
         if spread.partitions.is_empty() {
             self.local.even_groups.lock().insert(group.clone(), self.clock.monotonic());
         }

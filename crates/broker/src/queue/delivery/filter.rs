@@ -54,7 +54,10 @@ impl QueueManager {
         let skip_all = async {
             for (group, ()) in groups {
                 let queue = self.serve(shard.id(), &group).await?;
-                while queue.advance().await? && (queue.examined_to() < end || queue.must_refile()?) {}
+                while queue.advance().await?
+                    && (queue.lock().examined_to() < end || queue.lock().stale_rows()?.is_some())
+                {
+                }
             }
             Ok::<(), Error>(())
         };
@@ -69,7 +72,7 @@ impl QueuePartition {
         let Some(filter_hash) = excluded.filter_hash.filter(|_| !excluded.runs.is_empty()) else {
             return Ok(false);
         };
-        let leased: BTreeSet<Offset> = self.table.lock().leased().collect();
+        let leased: BTreeSet<Offset> = self.table().leased().collect();
         let ranges: Vec<Run> = self.read_state(|state| {
             excluded.runs.iter().flat_map(|run| state.skippable(*run, &leased)).collect()
         })?;

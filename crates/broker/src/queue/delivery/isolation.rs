@@ -91,7 +91,7 @@ impl QueueManager {
         }
         for queue in self.local.all() {
             if queue.group == group && Some(queue.id()) != except && queue.is_current() {
-                let (from, table) = (self.time_ago(within), queue.table.lock());
+                let (from, table) = (self.time_ago(within), queue.table());
                 load = load.max(match table.holdings_since(holder, from) {
                     (0, _) => Load::Idle,
                     (_, true) => Load::Isolated,

@@ -5,8 +5,8 @@ use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::QueuePartition;
-use crate::queue::partition::outbox::{SettleResult, received};
-use crate::queue::partition::release::released;
+use crate::queue::partition::outbox::{Responses, received};
+use crate::queue::state::decisions::released;
 use crate::queue::table::{Assignment, Holder};
 use crate::queue::types::error::Error;
 use crate::queue::types::request::{Delivery, ReleaseUnsent};
@@ -17,9 +17,7 @@ use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext};
 use flotilla_types::{Action, LogIndex, Offset, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// The attempts to release unsent records, and the backoff between them. After the last one, the leases expire.
 const RELEASE_ATTEMPTS: usize = 6;
@@ -48,7 +46,7 @@ pub(in crate::queue) struct Offer {
     period: (TimestampMs, TimestampMs),
     /// Set once the leases have been proposed.
     holder: Option<Holder>,
-    commits: Vec<oneshot::Receiver<SettleResult>>,
+    commits: Responses,
 }
 
 declare_request! {
@@ -60,14 +58,14 @@ declare_request! {
         let queue = queues.serve(request.shard, &request.group).await?;
         queue.confirm_led().await?;
         let settlements = request.settlements(&queue);
-        queue.refund_permits(&settlements);
+        queue.lock().refund_permits(&settlements);
         queue.settle_all(settlements).await
     }
 }
 
 impl ReleaseUnsent {
     fn settlements(&self, queue: &QueuePartition) -> Vec<Settlement> {
-        let table = queue.table.lock();
+        let table = queue.table();
         let is_unsent = |delivery: &(Offset, LogIndex)| {
             self.only.as_ref().is_none_or(|(at, records)| {
                 records.binary_search(delivery).is_ok()
@@ -114,7 +112,9 @@ impl Offer {
             return;
         }
         self.holder = Some(worker.holder);
-        if let Some(lease) = self.queue.take_ahead(worker, &self.unsent, self.period.1) {
+        let mut state = self.queue.lock();
+        if let Some(lease) = state.take_ahead(worker, &self.unsent, self.period.1) {
+            self.queue.env.core.metrics.queue_leases_ahead.inc_by(self.unsent.len() as u64);
             self.period = (lease.delivered_at, lease.until);
             self.deliveries.iter_mut().for_each(|delivery| delivery.lease_expires = lease.until);
             return;
@@ -125,7 +125,7 @@ impl Offer {
             let lease = || self.queue.new_lease(worker, self.period, confirm_start);
             (!records.is_empty()).then(|| Settlement::Lease { records, lease: lease() })
         };
-        self.commits = self.queue.enqueue([false, true].into_iter().filter_map(grant).collect());
+        self.commits = self.queue.enqueue(&mut state, [false, true].into_iter().filter_map(grant).collect());
     }
 
     /// Waits for the commit, and returns the records. There are none if one of them was cancelled or changed in the
@@ -145,10 +145,7 @@ impl Offer {
         }
         // A later leader knows the leases, but a table that replaces this one in the same term may not.
         let leadership = self.queue.shard.leadership();
-        if self.queue.is_over.load(Ordering::Acquire)
-            && leadership.is_leader
-            && leadership.term == self.queue.term
-        {
+        if self.queue.is_over() && leadership.is_leader && leadership.term == self.queue.term {
             return Err(Error::Moved);
         }
         if self.is_outdated() {
@@ -177,7 +174,7 @@ impl Offer {
     }
 
     fn put_back(&mut self) {
-        let (now, mut table) = (self.queue.now(), self.queue.table.lock());
+        let (now, mut table) = (self.queue.now(), self.queue.table());
         for (offset, record) in std::mem::take(&mut self.unsent) {
             // Its lease may have ended, and another worker may hold it.
             if table.lease(offset).is_some_and(|(_, since)| since == record.since) {

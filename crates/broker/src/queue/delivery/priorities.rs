@@ -1,6 +1,7 @@
 //! Compares the next jobs of a worker's partitions, also across nodes. A partition delivers only the jobs that no other
 //! one outranks. This costs a request to each other leader per delivery, in groups with priorities.
 
+use super::fairness::Spread;
 use crate::forward::{Component, Request, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::Leaders;
@@ -10,7 +11,7 @@ use crate::queue::types::request::Side;
 use flotilla_types::{GroupId, NodeId, ShardId};
 use futures::future::join_all;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ declare_request! {
         let mut found = Vec::new();
         for queue in queues.with_records(&group, shards, side, holder).await {
             let now = queue.now();
-            found.extend(queue.table.lock().top_priority(holder, side, now).map(|priority| (queue.id(), priority)));
+            found.extend(queue.table().top_priority(holder, side, now).map(|priority| (queue.id(), priority)));
         }
         Ok(found)
     }
@@ -47,6 +48,8 @@ pub(super) struct Turn<T> {
     pub min_priority: u8,
     /// Its next job has a lower one.
     pub is_outranked: bool,
+    /// The tenants whose turn goes to those of other partitions.
+    pub left_out: BTreeSet<u64>,
 }
 
 impl Priorities {
@@ -59,7 +62,7 @@ impl Priorities {
     pub(super) fn turns<T, S: AsRef<[ShardId]>>(
         mut self,
         mut sources: Vec<T>,
-        first: usize,
+        (first, spread): (usize, &Spread),
         shards: impl Fn(&T) -> S,
         has_isolated: impl Fn(&T) -> bool,
     ) -> Vec<Turn<T>> {
@@ -72,7 +75,10 @@ impl Priorities {
         let turn = |source| {
             let own = shards(&source).as_ref().iter().filter_map(|shard| self.next.remove(shard)).max();
             let min_priority = self.best().unwrap_or(0).max(self.floor);
-            Turn { source, min_priority, is_outranked: own.is_some_and(|own| own < min_priority) }
+            let is_outranked = own.is_some_and(|own| own < min_priority);
+            let (left_out, of_tenants) =
+                shards(&source).as_ref().first().map(|id| spread.draw(*id)).unwrap_or_default();
+            Turn { source, min_priority: min_priority.max(of_tenants), is_outranked, left_out }
         };
         sources.into_iter().map(turn).collect()
     }
@@ -88,7 +94,8 @@ impl QueueManager {
         holder: Option<Holder>,
     ) -> Priorities {
         let request = |shards| GetPriorities { group: group.clone(), shards, side, holder };
-        let next: BTreeMap<_, _> = self.query_leaders(leaders, request).await.into_iter().flatten().collect();
+        let next: BTreeMap<_, _> =
+            self.query_leaders(group, leaders, request).await.into_iter().flatten().collect();
         let is_limited = self.queue_record(group).definition.settings.max_rate.is_some();
         Priorities { floor: next.values().copied().max().filter(|_| is_limited).unwrap_or(0), next }
     }
@@ -96,23 +103,25 @@ impl QueueManager {
     /// The responses of the leaders that respond in time.
     pub(super) async fn query_leaders<R: Request<Component = Self>>(
         &self,
+        group: &GroupId,
         leaders: Leaders,
         request: impl Fn(Vec<ShardId>) -> R,
     ) -> Vec<R::Response> {
         let now = self.clock.monotonic();
-        self.local.silent_nodes.lock().retain(|_, at| now.since(*at) < BACKOFF);
+        self.local.slow_nodes.lock().retain(|_, at| now.since(*at) < BACKOFF);
         let may_query =
-            |node: NodeId| node == self.info.id || !self.local.silent_nodes.lock().contains_key(&node);
+            |node: NodeId| node == self.info.id || !self.local.slow_nodes.lock().contains_key(&node);
         let (mut nodes, mut requests) = (Vec::new(), Vec::new());
         for (node, shards) in leaders.into_iter().filter(|(node, _)| may_query(*node)) {
             nodes.push(node);
-            requests.push(self.send_within(node, request(shards), TIMEOUT));
+            requests.push(self.unless_silent(node, group, self.send_within(node, request(shards), TIMEOUT)));
         }
         let mut responses = Vec::new();
         for (node, response) in nodes.into_iter().zip(join_all(requests).await) {
             match response {
-                Ok(found) => responses.push(found),
-                Err(_) => _ = self.local.silent_nodes.lock().insert(node, now),
+                Some(Ok(found)) => responses.push(found),
+                Some(Err(_)) => _ = self.local.slow_nodes.lock().insert(node, now),
+                None => {}
             }
         }
         responses
@@ -131,9 +140,11 @@ impl QueueManager {
         for shard in shards {
             // The delivery reports the error of a partition.
             if let Ok(queue) = self.serve(shard, group).await
-                && holder.is_none_or(|holder| queue.table.lock().has_stream(holder))
+                && holder.is_none_or(|holder| queue.table().has_stream(holder))
                 && self
-                    .has_ready(&queue, side, || queue.admit_poll(side) || queue.paused_until().is_none())
+                    .has_ready(&queue, side, || {
+                        queue.lock().admit_poll(side) || queue.lock().paused_until().is_none()
+                    })
                     .await
                     == Ok(true)
             {

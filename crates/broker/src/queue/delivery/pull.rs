@@ -15,9 +15,9 @@ use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::recent_pulls::REMEMBERED_FOR;
 use crate::queue::manager::routing::Leaders;
-use crate::queue::partition::leases::checked_lease;
 use crate::queue::partition::read_queue;
 use crate::queue::partition::watch::CHECK_INTERVAL;
+use crate::queue::state::leases::checked_lease;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{
@@ -184,9 +184,10 @@ impl QueueManager {
         if let Some(only) = only.filter(|_| settings.priority_by.is_none() && settings.fair_by.is_none()) {
             nodes = vec![only];
         }
-        let turns = priorities.turns(nodes, 0, |node| &leaders[node], |_| false);
+        let turns = priorities.turns(nodes, (0, &Spread::default()), |node| &leaders[node], |_| false);
 
-        let mut answer = Err(Error::Unavailable("no partition of the topic has a leader now".to_owned()));
+        let mut answer =
+            Err(Error::Unavailable("no partition of the topic has a responsive leader now".to_owned()));
         let mut overloaded = None;
         for Turn { source: node, min_priority, .. } in turns {
             let mut shards = leaders[&node].clone();
@@ -205,17 +206,11 @@ impl QueueManager {
                 side: pull.side,
                 must_exist,
             };
-            let mut unanswered = Unanswered { manager: self, request: Some(take.clone()) };
-            let deadline = self.clock.monotonic().plus(self.peers.timeout);
-            let taken = self.send(node, take).await.map_err(|error| match self.too_busy(node, deadline) {
-                Some(busy) if node != self.info.id => {
-                    Error::remote(Failure { outcome_unknown: true, ..busy })
-                }
-                _ => error,
-            });
-            unanswered
-                .request
-                .take_if(|_| !taken.as_ref().is_err_and(|error| error.describe().outcome_unknown));
+            let taken = match leaders.len() {
+                1 => Some(self.send_take(node, take).await),
+                _ => self.unless_silent(node, &pull.group, self.send_take(node, take)).await,
+            };
+            let Some(taken) = taken else { continue };
             match taken {
                 Ok(deliveries) if deliveries.is_empty() => answer = Ok(deliveries),
                 Ok(deliveries) if node == self.info.id => return Ok(deliveries),
@@ -226,6 +221,17 @@ impl QueueManager {
             }
         }
         overloaded.map_or(answer, Err)
+    }
+
+    async fn send_take(&self, node: NodeId, take: Take) -> Result<Vec<Delivery>, Error> {
+        let mut unanswered = Unanswered { manager: self, request: Some(take.clone()) };
+        let deadline = self.clock.monotonic().plus(self.peers.timeout);
+        let taken = self.send(node, take).await.map_err(|error| match self.too_busy(node, deadline) {
+            Some(busy) if node != self.info.id => Error::remote(Failure { outcome_unknown: true, ..busy }),
+            _ => error,
+        });
+        unanswered.request.take_if(|_| !taken.as_ref().is_err_and(|error| error.describe().outcome_unknown));
+        taken
     }
 
     /// Reserves the memory of deliveries from another node. Without any, releases them and waits until there is some.
@@ -287,18 +293,17 @@ impl QueueManager {
                 .await;
         }
         let has_isolated = |shard: &ShardId| {
-            self.local.current(*shard, group).is_some_and(|queue| queue.table.lock().has_isolated(side))
+            self.local.current(*shard, group).is_some_and(|queue| queue.table().has_isolated(side))
         };
-        let turns = priorities.turns(take.shards.clone(), 0, |shard| [*shard], has_isolated);
+        let turns = priorities.turns(take.shards.clone(), (0, &take.spread), |shard| [*shard], has_isolated);
         let (mut offers, mut served, mut failed) = (Vec::<Offer>::new(), Vec::new(), None);
         let (mut count, mut size) = (0, 0);
-        for Turn { source: shard, min_priority, .. } in turns {
+        for Turn { source: shard, min_priority, left_out, .. } in turns {
             // Another partition is queried only if its first record is likely to fit. A larger one from a Kafka producer is
             // left for a later request.
             if count >= records || (count > 0 && size + RECORD_ENCODED_MAX > take.bytes) {
                 break;
             }
-            let (left_out, priority) = take.spread.draw(shard);
             let request = AcquireRequest {
                 holder,
                 records: records - count,
@@ -307,14 +312,14 @@ impl QueueManager {
                 is_idle: count == 0,
                 stream: None,
                 lease: take.lease,
-                min_priority: take.min_priority.max(min_priority).max(priority),
+                min_priority: take.min_priority.max(min_priority),
                 left_out,
                 options: StreamOptions { side, ..StreamOptions::default() },
             };
             let offered = async {
                 let queue = self.pulled_partition(shard, group, take.must_exist).await?;
-                queue.pullers.lock().record(&take.worker, self.clock.monotonic());
-                if queue.is_idle(CHECK_INTERVAL) {
+                queue.lock().pullers.record(&take.worker, self.clock.monotonic());
+                if queue.lock().is_idle(CHECK_INTERVAL) {
                     return Ok((Offer::new(&queue, &[], (0, 0)), queue));
                 }
                 Ok::<_, Error>((self.offer(&queue, &request).await?, queue))
@@ -325,7 +330,7 @@ impl QueueManager {
                     count += offer.deliveries.len();
                     size += offer.deliveries.iter().map(|delivery| delivery.record.len()).sum::<usize>();
                     offers.push(offer);
-                    let (now, table) = (queue.now(), queue.table.lock());
+                    let (now, table) = (queue.now(), queue.table());
                     if table.holdings(holder).1 {
                         break;
                     }

@@ -13,8 +13,10 @@ use super::pull::RECORDS_MAX;
 use crate::context::Context;
 use crate::queue::QueueManager;
 use crate::queue::partition::QueuePartition;
-use crate::queue::partition::ahead::WaitingStream;
+use crate::queue::partition::outbox::{results_of, unless_failed};
 use crate::queue::partition::watch::{CHECK_INTERVAL, Watch};
+use crate::queue::state::State;
+use crate::queue::state::ahead::WaitingStream;
 use crate::queue::table::{Holder, Lease};
 use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
@@ -224,20 +226,19 @@ impl Receiver {
         }
         *self.offer.get_mut() = None;
         for queue in self.queues.extract_if(.., |queue| shards.contains(&queue.id())) {
-            queue.table.lock().leave(self.worker.holder, self.number);
+            queue.table().leave(self.worker.holder, self.number);
         }
     }
 
     /// Whether the stream has joined a partition, and neither another stream nor another leader has taken over.
     pub(in crate::queue) fn serves(&self, queue: &QueuePartition) -> bool {
-        queue.can_serve() && queue.table.lock().is_latest(self.worker.holder, self.number)
+        queue.can_serve() && queue.table().is_latest(self.worker.holder, self.number)
     }
 
     /// Whether the worker may have to settle a record before it receives another.
     pub(in crate::queue) fn may_block_itself(&self) -> bool {
-        let holds = |queue: &Arc<QueuePartition>| queue.table.lock().holdings(self.worker.holder);
-        let may_wait =
-            |queue: &Arc<QueuePartition>| holds(queue).1 || queue.table.lock().may_wait_for_leases();
+        let holds = |queue: &Arc<QueuePartition>| queue.table().holdings(self.worker.holder);
+        let may_wait = |queue: &Arc<QueuePartition>| holds(queue).1 || queue.table().may_wait_for_leases();
         self.is_suspended()
             || (self.queues.iter().any(|queue| holds(queue).0 > 0) && self.queues.iter().any(may_wait))
     }
@@ -253,44 +254,38 @@ impl Receiver {
         // From here on nothing is handed out to the stream before.
         let _delivering = queue.delivery_lock.lock().await;
         self.check_sequence(queue)?;
-        queue.table.lock().join(self.worker.holder, self.number, self.options, queue.now());
-        queue.notify_all();
-        let claimed = held.iter().filter_map(|id| Some((self.claim(queue, id)?, id.clone())));
-        let kept: BTreeMap<Offset, Bytes> = claimed.collect();
-        queue.report_cancelled(kept.keys().copied())?;
-        let all = queue.table.lock().held_by(self.worker.holder);
-        let others = all.into_iter().filter(|(offset, _)| !kept.contains_key(offset));
-        let release =
-            |(offset, since)| Settlement::End { offset, since, how: queue.release((offset, since), 0) };
-        queue.settle_all(others.map(release).collect()).await?;
-        queue.store_sequence(kept.keys().copied().collect(), self.options.sequence).await?;
-        Ok(kept.into_values().collect())
+        let (kept, responses) = {
+            let (mut state, holder) = (queue.lock(), self.worker.holder);
+            state.table.join(holder, self.number, self.options, queue.now());
+            let claimed = held.iter().filter_map(|id| Some((self.claim(queue, &mut state, id)?, id.clone())));
+            let kept: BTreeMap<Offset, Bytes> = claimed.collect();
+            state.report_cancelled(kept.keys().copied())?;
+            let mut settlements = state.store_sequence(kept.keys().copied(), self.options.sequence);
+            for (offset, since) in state.table.held_by(holder) {
+                if !kept.contains_key(&offset) {
+                    settlements.push(Settlement::End { offset, since, how: state.release((offset, since)) });
+                }
+            }
+            queue.notify_all();
+            (kept, queue.enqueue(&mut state, settlements))
+        };
+        unless_failed(results_of(responses).await).map(|()| kept.into_values().collect())
     }
 
     fn check_sequence(&self, queue: &QueuePartition) -> Result<(), Error> {
-        let is_late = queue.knows_later_stream(self.worker.holder, self.options.sequence)?;
+        let is_late = queue.lock().knows_later_stream(self.worker.holder, self.options.sequence)?;
         if is_late { Err(Error::Replaced) } else { Ok(()) }
     }
 
     /// Gives the worker a record back that it says it has; `None` if it is not its own any more.
-    fn claim(&self, queue: &QueuePartition, id: &[u8]) -> Option<Offset> {
+    fn claim(&self, queue: &QueuePartition, state: &mut State, id: &[u8]) -> Option<Offset> {
         let id = DeliveryId::decode(id).filter(|id| {
             let of = (queue.id(), queue.incarnation(), DeliveryId::of_group(&self.group));
             (id.shard, id.incarnation, id.group) == of
         })?;
-        let lease = Duration::from_millis(queue.table.lock().policy().lease_ms);
-        let clock = &self.manager.clock;
-        let until = clock.monotonic().plus(lease);
-        let lease = Lease {
-            holder: self.worker.holder,
-            until,
-            delivered_at: clock.wall(),
-            is_unconfirmed: false,
-            side: Some(self.options.side),
-            is_inherited: true,
-        };
-        let is_its = queue.restore((id.offset, id.since), lease).unwrap_or(false);
-        is_its.then_some(id.offset)
+        let lease = Lease::new(self.worker.holder, state.monotonic.plus(state.lease_duration()), state.now);
+        let lease = Lease { side: Some(self.options.side), is_inherited: true, ..lease };
+        state.restore((id.offset, id.since), lease).then_some(id.offset)
     }
 
     /// Waits until there is something for the worker. If the future is dropped, no record is lost.
@@ -312,7 +307,7 @@ impl Receiver {
                 return Err(moved.redirect_error().await);
             }
             let is_latest =
-                |queue: &Arc<QueuePartition>| queue.table.lock().is_latest(self.worker.holder, self.number);
+                |queue: &Arc<QueuePartition>| queue.table().is_latest(self.worker.holder, self.number);
             if !self.queues.iter().all(is_latest) {
                 return Err(Error::Replaced);
             }
@@ -375,7 +370,7 @@ impl Receiver {
             && self.options.probe.is_none()
             && self.outranked_backoff().is_none()
             && !self.is_suspended()
-            && self.queues.iter().all(|queue| !queue.table.lock().holdings(self.worker.holder).1);
+            && self.queues.iter().all(|queue| !queue.table().holdings(self.worker.holder).1);
         is_free.then(|| WaitingStream { worker: self.worker.clone(), credit: room.records.min(RECORDS_MAX) })
     }
 
@@ -384,8 +379,8 @@ impl Receiver {
     async fn until_outdated(&self, has_credit: bool) {
         let has_changed = |queue: &Arc<QueuePartition>| {
             !self.serves(queue)
-                || queue.table.lock().has_notifications(self.worker.holder)
-                || (has_credit && !queue.is_idle(POLL_INTERVAL))
+                || queue.table().has_notifications(self.worker.holder)
+                || (has_credit && !queue.lock().is_idle(POLL_INTERVAL))
         };
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -411,7 +406,7 @@ impl Receiver {
     fn scan_positions(&self) -> Vec<(Offset, Offset)> {
         let position = |queue: &Arc<QueuePartition>| {
             let end = queue.version().end;
-            (queue.table.lock().cursor(), end)
+            (queue.table().cursor(), end)
         };
         self.queues.iter().filter(|_| self.options.report_idle).map(position).collect()
     }
@@ -419,7 +414,7 @@ impl Receiver {
     /// Whether a scan has moved since `before` without reaching the end offset of that time. Later records do not
     /// count, because a steady flow of excluded records would keep the stream from ever being idle.
     fn is_scanning(&self, before: &[(Offset, Offset)]) -> bool {
-        self.queues.iter().any(|queue| queue.table.lock().is_refilling)
+        self.queues.iter().any(|queue| queue.table().is_refilling)
             || self
                 .scan_positions()
                 .iter()
@@ -440,7 +435,7 @@ impl Receiver {
     /// The group's state, if the worker requested it and does not have the current one.
     fn unreported_group(&self) -> Option<(Policy, Settings)> {
         let queue = self.queues.first().filter(|_| self.options.report_group)?;
-        let (reported, table) = (self.reported.lock(), queue.table.lock());
+        let (reported, table) = (self.reported.lock(), queue.table());
         let is_reported = |(policy, settings): &(Policy, Settings)| {
             policy == table.policy() && settings == table.settings()
         };
@@ -457,7 +452,7 @@ impl Receiver {
     /// Those of one partition, which fit in a response.
     fn take_cancelled(&self) -> Vec<Bytes> {
         let of_queue = |queue: &Arc<QueuePartition>| {
-            let cancelled = queue.table.lock().take_cancelled(self.worker.holder);
+            let cancelled = queue.table().take_cancelled(self.worker.holder);
             cancelled.into_iter().map(|delivery| queue.delivery_id(delivery).encode()).collect::<Vec<_>>()
         };
         let queues = self.queues.iter().filter(|_| self.options.report_cancelled);
@@ -468,7 +463,7 @@ impl Receiver {
     pub(in crate::queue) fn take_lost(&self) -> Vec<Bytes> {
         let mut lost = std::mem::take(&mut *self.lost.lock());
         for queue in &self.queues {
-            let of_queue = queue.table.lock().take_lost(self.worker.holder);
+            let of_queue = queue.table().take_lost(self.worker.holder);
             lost.extend(of_queue.into_iter().map(|record| queue.delivery_id(record).encode()));
         }
         let mut bytes = 0;
@@ -489,6 +484,6 @@ pub(in crate::queue) fn holder_of(member: &MemberId) -> Holder {
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        self.queues.iter().for_each(|queue| queue.table.lock().leave(self.worker.holder, self.number));
+        self.queues.iter().for_each(|queue| queue.table().leave(self.worker.holder, self.number));
     }
 }

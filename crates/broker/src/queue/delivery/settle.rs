@@ -3,7 +3,6 @@
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::queue::QueueManager;
-use crate::queue::backlog::Rows;
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::QueuePartition;
 use crate::queue::types::delivery_id::DeliveryId;
@@ -11,17 +10,15 @@ use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{Outcome, Settlement};
 use crate::telemetry::metrics;
-use flotilla_machine::queue::parked::{Job, Place};
-use flotilla_machine::queue::{
-    CONSUMER_RELEASED, Cause, DELAY_MAX_MS, End, Refusal, Settlement as Decision, is_crash,
-};
+use flotilla_machine::queue::Refusal;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{SpanKind, TraceContext};
-use flotilla_types::{Failure, GroupId, Monotonic, Offset, Permission, Resource, ShardId, TransactionalId};
+use flotilla_types::{
+    Failure, GroupId, LogIndex, Monotonic, Offset, Permission, Resource, ShardId, TransactionalId,
+};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 /// The maximum number of settlements in one request.
 pub const SETTLEMENTS_MAX: usize = 10_000;
@@ -111,11 +108,14 @@ impl QueueManager {
             Err(error) => return Err(error),
         };
         let begun = self.clock.monotonic();
-        queue.take_acknowledged(settlements).await?;
-        let prepared: Vec<_> = settlements.iter().map(|(id, said)| queue.prepare(id, said)).collect();
-        let traces: Vec<_> = settlements.iter().map(|(id, _)| queue.trace_of(id)).collect();
-        let unprocessed = prepared.iter().zip(settlements).filter(|(_, (_, said))| said.is_unprocessed());
-        queue.refund_permits(unprocessed.filter_map(|(prepared, _)| prepared.as_ref().ok()));
+        queue.take_acknowledged(acknowledged(settlements)).await?;
+        let (prepared, traces): (Vec<_>, Vec<_>) = {
+            let mut state = queue.lock();
+            let decided: Vec<_> = settlements.iter().map(|(id, said)| state.decide(id, said)).collect();
+            let unprocessed = decided.iter().zip(settlements).filter(|(_, (_, said))| said.is_unprocessed());
+            state.refund_permits(unprocessed.filter_map(|(decided, _)| decided.as_ref().ok()));
+            (decided, settlements.iter().map(|(id, _)| state.table.trace(id.offset)).collect())
+        };
         let decisions = prepared.iter().flatten().cloned().collect();
         let mut decided = queue.settle(decisions).await.into_iter();
         let is_repeatable = settlements.iter().all(|(_, said)| said.outcome == Outcome::Extend);
@@ -160,7 +160,7 @@ impl QueueManager {
             if let Err(error) = answer
                 && id.incarnation == queue.incarnation()
             {
-                *answer = queue.review_refusal(id, said.outcome, error.clone());
+                *answer = queue.lock().review_refusal(id, said.outcome, error.clone());
             }
         }
         for (outcome, count) in counts {
@@ -184,119 +184,6 @@ impl Outcome {
 }
 
 impl QueuePartition {
-    /// What the partition has to decide.
-    pub(super) fn prepare(&self, id: &DeliveryId, said: &Settlement) -> Result<Decision, Error> {
-        let DeliveryId { offset, since, incarnation, .. } = *id;
-        if incarnation != self.incarnation() {
-            return Err(Refusal::Stale { offset }.into());
-        }
-        let how = match said.outcome {
-            Outcome::Extend => return self.extend(id, said.delay),
-            Outcome::Acknowledge => End::Acknowledged,
-            Outcome::Release => {
-                let delay_ms = delay_ms(said.delay)?.unwrap_or(0);
-                if said.unprocessed {
-                    End::Released { delay_ms }
-                } else {
-                    self.release((offset, since), delay_ms)
-                }
-            }
-            Outcome::Retry
-                if (is_crash(&said.reason) || said.reason == CONSUMER_RELEASED) && self.spares(offset) =>
-            {
-                End::Suspected { reason: said.short_reason() }
-            }
-            Outcome::Retry => {
-                let delay_ms = delay_ms(said.delay)?.unwrap_or_else(|| self.backoff_ms(id));
-                End::Failed { delay_ms, reason: said.short_reason(), delivered_at: self.delivered_at(id) }
-            }
-            Outcome::Reject => End::Rejected {
-                cause: Cause::Rejected,
-                reason: said.short_reason(),
-                delivered_at: Some(self.delivered_at(id)),
-            },
-        };
-        Ok(Decision::End { offset, since, how })
-    }
-
-    /// The partition refuses a settlement for a parked job as if the job were settled. It is stale, or dead.
-    pub(super) async fn correct_refusals<T>(&self, results: &mut [Result<T, Error>]) {
-        let settled = |result: &Result<T, Error>| match result {
-            Err(Error::Rules(refusal)) => match **refusal {
-                Refusal::Settled { offset } => Some(offset),
-                _ => None,
-            },
-            _ => None,
-        };
-        let offsets: Vec<Offset> = results.iter().filter_map(settled).collect();
-        if offsets.is_empty() || self.read_state(|state| state.parking().id() == 0).unwrap_or(true) {
-            return;
-        }
-        let parked = self.parked_at(offsets).await;
-        for result in results {
-            let Some(offset) = settled(result) else { continue };
-            match parked.as_ref().map(|parked| parked.get(&offset)) {
-                Ok(Some(Some(Place::Dead))) => *result = Err(Refusal::Dead { offset }.into()),
-                Ok(Some(_)) => *result = Err(Refusal::Stale { offset }.into()),
-                Ok(None) => {}
-                Err(error) => *result = Err(error.clone()),
-            }
-        }
-    }
-
-    /// Those of the jobs that are open or parked.
-    pub(in crate::queue) async fn unsettled_among(
-        &self,
-        offsets: Vec<Offset>,
-    ) -> Result<BTreeSet<Offset>, Error> {
-        // A job that moves between memory and the store is found by one of the three reads.
-        let open = || {
-            self.read_state(|state| {
-                offsets.iter().copied().filter(|offset| !state.is_closed(*offset)).collect()
-            })
-        };
-        let mut unsettled: BTreeSet<Offset> = open()?;
-        if unsettled.len() < offsets.len() {
-            unsettled.extend(self.parked_at(offsets.clone()).await?.into_keys());
-            unsettled.append(&mut open()?);
-        }
-        Ok(unsettled)
-    }
-
-    /// Those of the jobs that are not settled, each with its place if it is parked.
-    #[crate::boxed]
-    async fn parked_at(&self, offsets: Vec<Offset>) -> Result<BTreeMap<Offset, Option<Place>>, Error> {
-        let _delivering = self.lock_backlog().await?;
-        let read =
-            move |rows: &Rows| offsets.into_iter().map(|offset| Ok((offset, rows.job(offset)?))).collect();
-        let jobs: Vec<_> = self.read_rows(read).await?;
-        self.read_state(|state| {
-            let find = |(offset, job): (Offset, Option<Job>)| match job {
-                Some(job) if state.parking().void_of(offset).is_none() => Some((offset, Some(job.place))),
-                _ => (!state.is_closed(offset) && state.residents().contains_key(&offset))
-                    .then_some((offset, None)),
-            };
-            jobs.into_iter().filter_map(find).collect()
-        })
-    }
-
-    /// The pause after one more failure of a record.
-    pub(in crate::queue) fn backoff_ms(&self, id: &DeliveryId) -> u64 {
-        let failures = self.read_state(|queue| queue.record(id.offset).map_or(0, |record| record.failures));
-        let backoff = self.table.lock().policy().backoff;
-        backoff.delay_ms(failures.unwrap_or(0).saturating_add(1), self.env.core.random.bits())
-    }
-
-    /// When this hand-out began; now, where an earlier leader made it.
-    pub(in crate::queue) fn delivered_at(&self, id: &DeliveryId) -> i64 {
-        let lease = self.table.lock().lease(id.offset).filter(|(_, since)| *since == id.since);
-        lease.map_or_else(|| self.env.clock.wall(), |(lease, _)| lease.delivered_at)
-    }
-
-    pub(super) fn trace_of(&self, id: &DeliveryId) -> Option<TraceContext> {
-        self.table.lock().known(id.offset).and_then(|(_, _, trace)| trace)
-    }
-
     /// Records the span of a settlement, if the record is sampled.
     pub(super) fn trace_settlement<T>(
         &self,
@@ -326,13 +213,10 @@ impl QueuePartition {
     }
 }
 
-pub(in crate::queue) fn delay_ms(delay: Option<Duration>) -> Result<Option<u64>, Error> {
-    let Some(delay) = delay else { return Ok(None) };
-    let ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-    if ms > DELAY_MAX_MS {
-        return Err(Error::invalid("settlement.delay", delay, "at most 7 days"));
-    }
-    Ok(Some(ms))
+pub(super) fn acknowledged(settlements: &[Named]) -> Vec<(Offset, LogIndex)> {
+    let acknowledged =
+        settlements.iter().filter(|(_, settlement)| settlement.outcome == Outcome::Acknowledge);
+    acknowledged.map(|(id, _)| (id.offset, id.since)).collect()
 }
 
 /// Decodes a settlement's delivery id, which must belong to `group`.

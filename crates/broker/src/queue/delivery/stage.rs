@@ -10,14 +10,14 @@
 //! - Seeks, trims and deletions override a pending settlement, and the transaction can still commit. A trim waits only for a
 //!   replayed record, whose dead letter it would lose.
 
-use super::settle::{Named, RemoteFailure, checked_id};
+use super::settle::{Named, RemoteFailure, acknowledged, checked_id};
 use crate::forward::{RequestError, Retry, Wire, declare_request};
 use crate::groups::Holder;
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::PartitionLeader;
-use crate::queue::partition::history::requested_outcome;
-use crate::queue::partition::outbox::BATCH_MAX;
 use crate::queue::partition::{QueuePartition, await_applied};
+use crate::queue::state::history::requested_outcome;
+use crate::queue::state::outbox::BATCH_MAX;
 use crate::queue::types::error::Error;
 use crate::queue::types::request::Settlement;
 use flotilla_machine::queue::{Command, Outcome, Refusal, Resolved, Settlement as Decision, Stage, Staged};
@@ -73,18 +73,19 @@ impl QueueManager {
     ) -> Result<Results, Error> {
         let queue = self.serve(shard, group).await?;
         let started = self.clock.monotonic();
-        queue.take_acknowledged(batch).await?;
-        let prepared: Vec<_> = batch.iter().map(|named| queue.prepare_staged(named)).collect();
+        queue.take_acknowledged(acknowledged(batch)).await?;
+        let prepared: Vec<_> =
+            batch.iter().map(|(id, reported)| queue.lock().decide_staged(id, reported)).collect();
         let settlements = prepared.iter().flatten().cloned().collect();
         let mut staged = queue.propose_staged(holder, settlements).await?.into_iter();
-        queue.lease_pending(batch.iter().map(|(id, _)| id.offset));
+        queue.lock().lease_pending(batch.iter().map(|(id, _)| id.offset));
         let mut results = Vec::with_capacity(batch.len());
         for (prepared, (id, settlement)) in prepared.into_iter().zip(batch) {
             let result = match prepared {
                 Ok(_) => staged.next().ok_or_else(|| Error::unexpected("a settlement"))?.map_err(Error::from),
                 Err(error) => Err(error),
             };
-            let trace = (started, queue.trace_of(id));
+            let trace = (started, queue.table().trace(id.offset));
             queue.trace_settlement((id, settlement.outcome), &result, trace, Some(&holder.id));
             results.push(result);
         }
@@ -129,24 +130,6 @@ fn committed_outcomes(resolved: &Resolved) -> impl Iterator<Item = &'static str>
 }
 
 impl QueuePartition {
-    fn prepare_staged(&self, (id, settlement): &Named) -> Result<Staged, Error> {
-        let (offset, since) = (id.offset, id.since);
-        if id.incarnation != self.incarnation() {
-            return Err(Refusal::Stale { offset }.into());
-        }
-        // A retry repeats the first decision, so that a release is not counted twice.
-        let known = self.read_state(|state| state.pending(offset).map(|pending| pending.on_commit.clone()));
-        let on_commit = match known.ok().flatten() {
-            Some(how) if requested_outcome(&how) == Some(settlement.outcome) => how,
-            _ => match self.prepare(id, settlement)? {
-                Decision::End { how, .. } => how,
-                _ => return Err(Error::unexpected("a settlement")),
-            },
-        };
-        let (abort_delay_ms, delivered_at) = (self.backoff_ms(id), self.delivered_at(id));
-        Ok(Staged { offset, since, on_commit, abort_delay_ms, delivered_at })
-    }
-
     /// Also proposes an empty list, which confirms the leadership for the refusals that were decided in memory.
     async fn propose_staged(
         &self,

@@ -3,15 +3,14 @@
 //!
 //! Dividing the rate among the partitions would waste the part of idle ones. The cost is one request per delivery response.
 
+use super::AcquireRequest;
 use crate::forward::{Component, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::partition::QueuePartition;
-use crate::queue::partition::limiter::{Grant, TOLERANCE};
-use crate::queue::table::Acquire;
+use crate::queue::state::limiter::Grant;
 use crate::queue::types::error::Error;
 use crate::queue::types::request::Side;
-use flotilla_machine::queue::Settlement;
-use flotilla_types::{GroupId, Monotonic, NodeId, Rate, ShardId};
+use flotilla_types::{GroupId, NodeId, Rate, ShardId};
 use std::time::Duration;
 
 /// The timeout of a request for permits.
@@ -25,24 +24,23 @@ declare_request! {
 
 impl QueueManager {
     /// The number of records that a worker may receive now. The caller must hold the delivery lock.
-    pub(super) async fn permitted(&self, queue: &QueuePartition, acquire: &Acquire) -> usize {
-        let rate = queue.table.lock().settings().max_rate;
-        let Some(rate) = rate else { return acquire.records };
-        let (side, now) = (acquire.options.side, queue.now());
-        let available = || queue.permits(side).available(self.clock.monotonic());
-        let records = queue.table.lock().demand(acquire, now) as u32;
+    pub(super) async fn permitted(&self, queue: &QueuePartition, request: &AcquireRequest) -> usize {
+        let Some(rate) = queue.table().settings().max_rate else { return request.records };
+        let (side, now, (acquire, _)) = (request.options.side, queue.now(), queue.acquire(request));
+        let available = || queue.lock().permits[side as usize].available(self.clock.monotonic());
+        let records = queue.table().demand(&acquire, now) as u32;
         if records > 0 && available() == 0 {
             let request =
                 AcquirePermits { group: queue.group.clone(), shard: queue.id(), side, rate, records };
             let result = self.request_permits(request).await.map_err(|error| error.to_string());
-            queue.permits(side).update(result, self.clock.monotonic());
+            queue.lock().permits[side as usize].update(result, self.clock.monotonic());
             if available() == 0 {
-                queue.table.lock().record_refusal(side, now);
+                queue.table().record_refusal(side, now);
                 // The first waiting worker must set its timer.
                 queue.notify();
             }
         }
-        available().min(acquire.records)
+        available().min(request.records)
     }
 
     async fn request_permits(&self, request: AcquirePermits) -> Result<Grant, Error> {
@@ -62,35 +60,5 @@ impl QueueManager {
         let coordinator = group.coordinator(self.routes().coordinators.len() as u32);
         let leader = coordinator.and_then(|shard| self.coordinator_leader(shard));
         leader.ok_or_else(|| Error::Unavailable("the group's coordinator has no leader".to_owned()))
-    }
-}
-
-impl QueuePartition {
-    /// Called for releases of unprocessed jobs. A worker that has just become full returns the jobs that crossed the withdrawal
-    /// of its credit, and those must not use up the rate.
-    pub(in crate::queue) fn refund_permits<'a>(&self, releases: impl IntoIterator<Item = &'a Settlement>) {
-        let (now, table) = (self.now(), self.table.lock());
-        for release in releases.into_iter().take_while(|_| table.settings().max_rate.is_some()) {
-            if let Settlement::End { offset, since, .. } = release
-                && let Some((lease, _)) = table.lease(*offset).filter(|(_, of)| of == since)
-                && let Some(options) = table.stream_options(lease.holder).filter(|of| of.credit_limits)
-                && u128::from(now.abs_diff(lease.delivered_at)) < TOLERANCE.as_millis()
-            {
-                self.permits(options.side).refund(self.env.clock.monotonic());
-            }
-        }
-    }
-
-    /// When a side may request permits again, if it has to wait.
-    pub(in crate::queue) fn throttled_until(&self, side: Side) -> Option<Monotonic> {
-        self.permits(side).retry_at.filter(|at| *at > self.env.clock.monotonic())
-    }
-
-    /// Whether the rate limit has delayed a delivery recently, and the error if no permits could be requested.
-    pub(in crate::queue) fn throttling(&self) -> (bool, Option<String>) {
-        let now = self.env.clock.monotonic();
-        let limiting =
-            Side::BOTH.into_iter().map(|side| self.permits(side)).find(|permits| permits.is_limiting(now));
-        limiting.map_or((false, None), |permits| (true, permits.error.clone()))
     }
 }

@@ -10,13 +10,13 @@
 //! coordinator would save one of the three log entries, but the report could be lost. The coordinator cannot block a commit
 //! for a request that never reached it, so a client must not commit after a failed call.
 
-use super::settle::{ByShard, check_settlement_count, group_by_shard};
-use super::settle::{RemoteFailure, delay_ms};
+use super::settle::{ByShard, RemoteFailure, check_settlement_count, group_by_shard};
 use super::stage::StageSettlements;
 use crate::context::Context;
 use crate::forward::{Component, RequestError};
 use crate::groups::Holder;
 use crate::queue::QueueManager;
+use crate::queue::state::decisions::delay_ms;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{Outcome, Settlement};

@@ -22,7 +22,7 @@ impl QueueManager {
         in_table: Option<TimestampMs>,
         aborted: &[Run],
     ) -> Option<Duration> {
-        let (first, parked) = match served.filter(|queue| queue.backlog.lock().is_loaded) {
+        let (first, parked) = match served.filter(|queue| queue.lock().backlog.is_loaded) {
             Some(queue) => (queue.first_unknown().ok()?, queue.first_parked_due().await.ok()?),
             // Only the rows have the due times of parked jobs.
             None => (
@@ -57,7 +57,7 @@ fn first_unkept(queue: &Queue) -> Offset {
 impl QueuePartition {
     /// The first open record whose fields the table lacks.
     fn first_unknown(&self) -> Result<Offset, Error> {
-        let table = self.table.lock();
+        let table = self.table();
         self.read_state(|state| {
             let mut offset = state.next_open(Offset(0));
             while table.fields(offset).is_some() || state.residents().contains_key(&offset) {
@@ -74,7 +74,7 @@ impl QueuePartition {
             return Ok(None);
         }
         let (floors, before) = {
-            let backlog = self.backlog.lock();
+            let backlog = &self.lock().backlog;
             (
                 [Index::Ages, Index::Timers].map(|index| backlog.floor(index)),
                 backlog.in_flight.is_none().then_some(backlog.commands),
@@ -83,7 +83,7 @@ impl QueuePartition {
         let (age, timer) = self
             .read_rows(move |rows| Ok((rows.keys(floors[0], 1)?.pop(), rows.keys(floors[1], 1)?.pop())))
             .await?;
-        let mut backlog = self.backlog.lock();
+        let backlog = &mut self.lock().backlog;
         // Otherwise an earlier row may have been written since the read.
         if backlog.in_flight.is_none() && before == Some(backlog.commands) {
             backlog.floors.insert(Index::Ages, age.unwrap_or(Key::end(Index::Ages)));

@@ -4,10 +4,11 @@ use super::edit::Edit;
 use super::{Key, QueueManager};
 use crate::context::Context;
 use crate::queue::partition::{Environment, QueuePartition, read_queue};
+use crate::queue::state::Replica;
 use crate::queue::types::error::Error;
 use flotilla_filter::Filter;
 use flotilla_machine::queue::{Definition, Refusal, Setting, Settings};
-use flotilla_types::{GroupId, ShardId, TopicId};
+use flotilla_types::{GroupId, ShardId};
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
@@ -46,10 +47,9 @@ impl QueueManager {
             }
             found.end().await;
         }
-        let environment = self.environment(group, place.topic_id);
-        let queue = QueuePartition::new(group.clone(), place, led, environment)?;
-        queue.inherit_leases(self.config.max_clock_skew)?;
-        queue.lease_pending(queue.read_state(|state| state.pending_offsets().collect::<Vec<_>>())?);
+        let replica = Replica::new(group.clone(), led, Arc::clone(&self.local.maintenance))?;
+        let shared = (&self.local.budget, self.local.results.of(group, place.topic_id));
+        let queue = QueuePartition::new(replica, place, self.environment(group), shared)?;
         self.local.served.lock().entry(shard).or_default().insert(key.1, Arc::clone(&queue));
         self.local.maintenance.notify_one();
         Ok(queue)
@@ -113,14 +113,12 @@ impl QueueManager {
         }
     }
 
-    fn environment(&self, group: &GroupId, topic: TopicId) -> Environment {
+    fn environment(&self, group: &GroupId) -> Environment {
         Environment {
             core: Arc::clone(&self.core),
             clock: Arc::clone(&self.clock),
             log: Arc::clone(&self.log),
             counters: self.local.counters.of(group, &self.metrics),
-            results: self.local.results.of(group, topic),
-            maintenance: Arc::clone(&self.local.maintenance),
             unsent: Arc::clone(&self.local.unsent),
         }
     }

@@ -187,8 +187,9 @@ impl QueueManager {
     async fn adopt_definition(&self, shard: ShardId, group: &GroupId) -> Result<(), Error> {
         if let Some(queue) = self.local.current(shard, group) {
             let _delivering = queue.delivery_lock.lock().await;
-            if queue.has_stale_settings() {
-                queue.rebuild_table()?;
+            let mut state = queue.lock();
+            if state.has_stale_definition() {
+                state.rebuild()?;
             }
             queue.notify();
         }

@@ -1,7 +1,8 @@
 //! The metric series with the outcomes of each queue group. They exist while this node serves the group.
 
 use crate::queue::LETTERS_GROUP;
-use crate::telemetry::metrics::{GroupOutcomeLabels, Metrics};
+use crate::queue::types::request::Side;
+use crate::telemetry::metrics::{CanaryLabels, GroupOutcomeLabels, Metrics};
 use flotilla_types::GroupId;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
@@ -53,4 +54,8 @@ impl Counters {
 
 fn labels(group: &str) -> [GroupOutcomeLabels; OUTCOMES.len()] {
     OUTCOMES.map(|outcome| GroupOutcomeLabels { group: group.to_owned(), outcome })
+}
+
+pub(in crate::queue) fn canary_labels(group: &GroupId, side: Side, outcome: &'static str) -> CanaryLabels {
+    CanaryLabels { group: group.to_string(), side: side.name(), outcome }
 }

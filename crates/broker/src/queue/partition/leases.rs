@@ -67,7 +67,7 @@ impl QueuePartition {
     pub(in crate::queue) fn inherit_leases(&self, skew: Duration) -> Result<(), Error> {
         let (now, monotonic) =
             (self.now().saturating_sub_unsigned(2 * skew.as_millis() as u64), self.env.clock.monotonic());
-        let (grace, mut table) = (self.env.core.config.queues.reconnect_grace, self.table.lock());
+        let (grace, mut table) = (self.env.core.config.queues.reconnect_grace, self.table());
         self.read_state(|state| {
             for (offset, stored) in state.leases(state.start()).filter(|_| !planted(Mutant::LeasesForgotten))
             {
@@ -102,7 +102,7 @@ impl QueuePartition {
         }
         let responses = {
             // The lock orders them before any later extension.
-            let (now, table) = (self.env.clock.monotonic(), self.table.lock());
+            let (now, table) = (self.env.clock.monotonic(), self.table());
             let grant = |offset| {
                 let (lease, since) = table.lease(offset)?;
                 self.grant((offset, since), lease, lease.until.since(now), sequence).ok()
@@ -116,7 +116,7 @@ impl QueuePartition {
 
     /// Whether a worker has opened a stream with a higher sequence, here or with an earlier leader that gave it jobs.
     pub(in crate::queue) fn knows_later_stream(&self, holder: Holder, sequence: u64) -> Result<bool, Error> {
-        let table = self.table.lock();
+        let table = self.table();
         let (open, held) =
             (table.stream_options(holder).map(|options| options.sequence), table.held_by(holder));
         self.read_state(|state| {
@@ -129,7 +129,7 @@ impl QueuePartition {
 
     /// The records and delivery ids that a worker has received from earlier leaders.
     pub(in crate::queue) fn inherited_by(&self, holder: Holder) -> Vec<(Offset, Bytes)> {
-        let table = self.table.lock();
+        let table = self.table();
         let held = table
             .held_by(holder)
             .into_iter()
@@ -143,12 +143,12 @@ impl QueuePartition {
         id: &DeliveryId,
         duration: Option<Duration>,
     ) -> Result<Settlement, Error> {
-        let by_policy = Duration::from_millis(self.table.lock().policy().lease_ms);
+        let by_policy = Duration::from_millis(self.table().policy().lease_ms);
         let duration = checked_lease("settlement.delay", duration)?.unwrap_or(by_policy);
         let until = self.env.clock.monotonic().plus(duration);
         let DeliveryId { offset, since, .. } = *id;
         self.wake_for(duration);
-        let extended = self.table.lock().extend(offset, since, until);
+        let extended = self.table().extend(offset, since, until);
         let Some(lease) = extended else {
             let is_settled = self.read_state(|queue| queue.is_closed(offset))?;
             return Err(
@@ -185,7 +185,7 @@ impl QueuePartition {
 
     /// Whether a record keeps its last attempt if another record may have failed it. That attempt is then repeated alone.
     pub(in crate::queue) fn spares(&self, offset: Offset) -> bool {
-        self.table.lock().may_be_bystander(offset)
+        self.table().may_be_bystander(offset)
     }
 
     /// Ends the leases that the table has reported as overdue and moved to `retry_at`. Their records have no backoff.
@@ -209,7 +209,7 @@ impl QueuePartition {
         let mut ends: Vec<_> = overdue.into_iter().map(end).collect();
         let (expired, responses) = {
             // An extension has either changed the table by now, or follows the expiry in the log and is refused.
-            let table = self.table.lock();
+            let table = self.table();
             ends.retain(|((offset, ..), _)| {
                 table.lease(*offset).is_some_and(|(lease, _)| lease.until == retry_at)
             });
@@ -221,7 +221,7 @@ impl QueuePartition {
             match received(response) {
                 Ok(_) => {
                     ended += 1;
-                    self.table.lock().lose(holder, offset, since);
+                    self.table().lose(holder, offset, since);
                 }
                 Err(error) => {
                     tracing::debug!(group = %self.group, %offset, %error, "cannot expire a lease yet");
@@ -237,7 +237,7 @@ impl QueuePartition {
     /// them. The lease withholds the record and its key from other workers, and does not expire before the marker.
     pub(in crate::queue) fn lease_pending(&self, offsets: impl IntoIterator<Item = Offset>) {
         for offset in offsets {
-            let mut table = self.table.lock();
+            let mut table = self.table();
             if table.lease(offset).is_some() {
                 continue;
             }
@@ -265,7 +265,7 @@ impl QueuePartition {
         (offset, since): (Offset, LogIndex),
         lease: Lease,
     ) -> Result<bool, Error> {
-        let mut table = self.table.lock();
+        let mut table = self.table();
         let record = self.read_state(|queue| {
             let record = queue.record(offset).cloned().unwrap_or_default();
             let is_held = !queue.is_closed(offset) && record.dead.is_none() && queue.lease(offset).is_some();

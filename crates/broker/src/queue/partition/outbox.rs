@@ -1,43 +1,22 @@
-//! Batches the settlements of many workers into few log entries. They accumulate while proposals are in flight, and while
-//! the thread has other requests to handle. A worker's acknowledgement and its next lease thus share an entry.
+//! Proposes the settlements that wait in a group's [outbox](crate::queue::state::outbox).
 
 use super::QueuePartition;
 use crate::forward::RequestError;
+use crate::queue::state::State;
+use crate::queue::state::decisions::Name;
+use crate::queue::state::outbox::{BATCH_MAX, SettleResult};
+use crate::queue::table::Holder;
 use crate::queue::types::error::Error;
-use flotilla_machine::queue::{Settled, Settlement};
-use std::collections::VecDeque;
+use crate::queue::types::request::ReleaseUnsent;
+use flotilla_machine::queue::Settlement;
+use flotilla_types::TimestampMs;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
-
-/// The maximum number of settlements per log entry.
-pub(in crate::queue) const BATCH_MAX: usize = 1_000;
-/// The maximum number of proposals in flight per group and partition.
-const IN_FLIGHT_MAX: usize = 4;
-/// The maximum number of queued settlements per group and partition.
-const WAITING_MAX: usize = 50_000;
 
 /// A proposal waits for further settlements for at most this many turns of the scheduler.
 const YIELDS_MAX: usize = 4;
 
-pub(in crate::queue) type SettleResult = Result<Settled, Error>;
-
-#[derive(Debug, Default)]
-pub(in crate::queue) struct Outbox {
-    waiting: VecDeque<(Settlement, oneshot::Sender<SettleResult>)>,
-    in_flight: usize,
-    /// Whether a task is about to propose the waiting settlements.
-    is_gathering: bool,
-}
-
-impl Outbox {
-    /// Returns whether the caller has to propose the waiting settlements.
-    fn start_gathering(&mut self) -> bool {
-        let starts = !self.is_gathering && self.in_flight < IN_FLIGHT_MAX && !self.waiting.is_empty();
-        self.is_gathering |= starts;
-        starts
-    }
-}
+pub(in crate::queue) type Responses = Vec<oneshot::Receiver<SettleResult>>;
 
 impl QueuePartition {
     /// Replicates settlements, batched with those of other callers. Returns one result per settlement, in order.
@@ -45,55 +24,26 @@ impl QueuePartition {
         self: &Arc<Self>,
         settlements: Vec<Settlement>,
     ) -> Vec<SettleResult> {
-        let mut results = Vec::with_capacity(settlements.len());
-        for response in self.enqueue(settlements) {
-            results.push(received(response.await));
-        }
-        results
+        let responses = self.enqueue(&mut self.lock(), settlements);
+        results_of(responses).await
     }
 
-    /// Like `settle`, but fails if any settlement could not be replicated. A refusal is not a failure: it means that
-    /// the record's outcome was decided earlier.
+    /// Like `settle`, but fails if any settlement could not be replicated.
     pub(in crate::queue) async fn settle_all(
         self: &Arc<Self>,
         settlements: Vec<Settlement>,
     ) -> Result<(), Error> {
-        if settlements.is_empty() {
-            return Ok(());
-        }
-        for response in self.settle(settlements).await {
-            if let Err(error) = response
-                && !matches!(error, Error::Rules(_))
-            {
-                return Err(error);
-            }
-        }
-        Ok(())
+        unless_failed(self.settle(settlements).await)
     }
 
     /// The log has the settlements in the order of these calls.
     pub(in crate::queue) fn enqueue(
         self: &Arc<Self>,
+        state: &mut State,
         settlements: Vec<Settlement>,
-    ) -> Vec<oneshot::Receiver<SettleResult>> {
-        let mut responses = Vec::with_capacity(settlements.len());
-        let mut outbox = self.outbox.lock();
-        let is_full = outbox.waiting.len() + settlements.len() > WAITING_MAX;
-        for settlement in settlements {
-            let (response, receiver) = oneshot::channel();
-            if is_full {
-                _ = response.send(Err(Error::Full {
-                    what: "pending settlements for the partition",
-                    limit: WAITING_MAX,
-                }));
-            } else {
-                outbox.waiting.push_back((settlement, response));
-            }
-            responses.push(receiver);
-        }
-        let starts_flush = outbox.start_gathering();
-        drop(outbox);
-        if starts_flush {
+    ) -> Responses {
+        let responses = state.outbox.push(settlements);
+        if state.outbox.start_gathering() {
             let queue = Arc::clone(self);
             self.env.core.background.spawn(async move { queue.flush().await });
         }
@@ -105,32 +55,26 @@ impl QueuePartition {
         loop {
             self.gather().await;
             let (decided, responses) = {
-                let mut outbox = self.outbox.lock();
-                outbox.is_gathering = false;
-                if self.is_over.load(Ordering::Acquire) {
+                let mut state = self.lock();
+                if self.is_over() {
                     // The group may have been deleted and recreated, and these settlements must not affect the new one.
-                    outbox.waiting.drain(..).for_each(|(_, response)| _ = response.send(Err(Error::Moved)));
-                    return;
+                    return state.outbox.abandon();
                 }
-                outbox.in_flight += 1;
-                let count = outbox.waiting.len().min(BATCH_MAX);
-                let (settlements, responses): (Vec<_>, Vec<_>) = outbox.waiting.drain(..count).unzip();
+                let (settlements, responses) = state.outbox.take_batch();
                 // Propose under the lock, so that two settlements of one record are applied in arrival order.
                 (self.propose(settlements), responses)
             };
             match decided.await {
                 Ok(settled) => {
                     for (response, settled) in responses.into_iter().zip(settled) {
-                        let _ = response.send(settled.map_err(Error::from));
+                        _ = response.send(settled.map_err(Error::from));
                     }
                 }
                 Err(error) => {
-                    responses.into_iter().for_each(|response| _ = response.send(Err(error.clone())));
+                    responses.into_iter().for_each(|response| _ = response.send(Err(error.clone())))
                 }
             }
-            let mut outbox = self.outbox.lock();
-            outbox.in_flight -= 1;
-            if !outbox.start_gathering() {
+            if !self.lock().outbox.finish_batch() {
                 return;
             }
         }
@@ -140,15 +84,61 @@ impl QueuePartition {
     async fn gather(&self) {
         let mut before = 0;
         for _ in 0..YIELDS_MAX {
-            let waiting = self.outbox.lock().waiting.len();
+            let waiting = self.lock().outbox.waiting();
             if waiting >= BATCH_MAX || std::mem::replace(&mut before, waiting) == waiting {
                 return;
             }
             tokio::task::yield_now().await;
         }
     }
+
+    /// Has the maintenance task release leases that never reached their worker, also at a later leader.
+    pub(in crate::queue) fn release_unsent(
+        &self,
+        holder: Holder,
+        delivered_at: TimestampMs,
+        records: Vec<Name>,
+    ) {
+        let (group, only) = (self.group.clone(), Some((delivered_at, records)));
+        self.env.unsent.lock().push(ReleaseUnsent { group, shard: self.id(), holder, only });
+        self.maintenance.notify_one();
+    }
+
+    /// Queues a notification for each lease that its settlement has ended. Returns their number, and the first failure.
+    pub(in crate::queue) async fn report_lost(
+        &self,
+        leases: Vec<(Holder, Name)>,
+        responses: Responses,
+    ) -> (u64, Result<(), Error>) {
+        let (results, mut ended) = (results_of(responses).await, 0);
+        for ((holder, (offset, since)), _) in
+            leases.into_iter().zip(&results).filter(|(_, result)| result.is_ok())
+        {
+            self.table().lose(holder, offset, since);
+            ended += 1;
+        }
+        self.notify_all();
+        (ended, unless_failed(results))
+    }
 }
 
 pub(in crate::queue) fn received(response: Result<SettleResult, oneshot::error::RecvError>) -> SettleResult {
     response.unwrap_or_else(|_| Err(Error::outcome_unknown("the node is stopping")))
+}
+
+pub(in crate::queue) async fn results_of(responses: Responses) -> Vec<SettleResult> {
+    let mut results = Vec::with_capacity(responses.len());
+    for response in responses {
+        results.push(received(response.await));
+    }
+    results
+}
+
+/// A refusal is not a failure: it means that the record's outcome was decided earlier.
+pub(in crate::queue) fn unless_failed(results: Vec<SettleResult>) -> Result<(), Error> {
+    results
+        .into_iter()
+        .filter_map(Result::err)
+        .find(|error| !matches!(error, Error::Rules(_)))
+        .map_or(Ok(()), Err)
 }

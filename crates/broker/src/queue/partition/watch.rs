@@ -3,19 +3,15 @@
 //! A record goes to only one worker, so the workers of a partition wait in a queue and a change wakes only the first.
 //! The next worker is woken once the first has reserved its records.
 
-use super::ahead::WaitingStream;
-use super::{QueuePartition, Version};
+use super::QueuePartition;
+use crate::queue::state::Version;
+use crate::queue::state::ahead::WaitingStream;
 use crate::queue::types::request::Side;
-use flotilla_machine::queue::Settings;
 use flotilla_raft::Leadership;
-use flotilla_types::Monotonic;
 use futures::future::select_all;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, watch};
-
-/// The shortest wait for a deadline, even if it has already passed.
-const WAIT_MIN: Duration = Duration::from_millis(1);
 
 /// Requests skip an empty partition for this long after one has found it empty. Waiting streams check their state this often.
 pub(in crate::queue) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,7 +37,7 @@ impl Watch {
             seen: queue.version(),
             side,
             leadership: queue.shard.watch_leadership(),
-            all: queue.waiters.all.subscribe(),
+            all: queue.all.subscribe(),
         };
         Self(queues.iter().map(changes).collect())
     }
@@ -50,7 +46,6 @@ impl Watch {
     /// hold the returned guard until it has requested records. Dropping the guard wakes the next worker.
     /// While a `stream` is first in line, new records may be leased to it ahead.
     pub async fn changed(self, timeout: Duration, stream: Option<WaitingStream>) -> Option<First> {
-        let stream = stream.map(Arc::new);
         let any = self.0.into_iter().map(|mut changes| {
             let stream = stream.clone();
             Box::pin(async move {
@@ -84,15 +79,15 @@ impl Changes {
 struct Announced<'a>(&'a QueuePartition);
 
 impl<'a> Announced<'a> {
-    fn new(queue: &'a QueuePartition, stream: Arc<WaitingStream>) -> Self {
-        *queue.waiters.stream.lock() = Some(stream);
+    fn new(queue: &'a QueuePartition, stream: WaitingStream) -> Self {
+        queue.lock().waiting = Some(stream);
         Self(queue)
     }
 }
 
 impl Drop for Announced<'_> {
     fn drop(&mut self) {
-        *self.0.waiters.stream.lock() = None;
+        self.0.lock().waiting = None;
     }
 }
 
@@ -108,33 +103,21 @@ async fn first_of<F: Future + Unpin>(
 }
 
 impl QueuePartition {
-    /// Whether a request within the last `period` has left no record, and nothing would wake a waiting worker since.
-    pub(in crate::queue) fn is_idle(&self, period: Duration) -> bool {
-        let version = Some(self.version());
-        if *self.waiters.empty.lock() != version {
-            return false;
-        }
-        let now = self.env.clock.monotonic();
-        let counts_requests = |settings: &Settings| settings.canary.is_some() || settings.max_rate.is_some();
-        let is_recent = self.polled_at.lock().is_some_and(|at| now.since(at) < period);
-        is_recent
-            && !counts_requests(self.table.lock().settings())
-            && self.next_due(now).is_none_or(|due| due.since(now) > WAIT_MIN)
-    }
-
     /// Returns when this worker is first in line and a record may have become available since `seen`.
-    async fn wait_for_records(&self, seen: Version, side: Side, stream: Option<Arc<WaitingStream>>) -> First {
-        let first = Arc::clone(&self.waiters.first[side as usize]).lock_owned().await;
+    async fn wait_for_records(&self, seen: Version, side: Side, stream: Option<WaitingStream>) -> First {
+        let first = Arc::clone(&self.lines[side as usize]).lock_owned().await;
         let _announced = stream.filter(|_| side == Side::Stable).map(|stream| Announced::new(self, stream));
-        let (mut progress, mut ready) = (self.shard.watch_progress(), self.waiters.ready.subscribe());
+        let (mut progress, mut ready) = (self.shard.watch_progress(), self.ready.subscribe());
         loop {
-            let version = self.version();
-            if version != seen && *self.waiters.empty.lock() != Some(version) {
-                return first;
-            }
-            let now = self.env.clock.monotonic();
-            let retry_at = self.permits(side).take_wakeup(now);
-            let due = retry_at.or_else(|| self.next_due(now)).map_or(Duration::MAX, |due| due.since(now));
+            let due = {
+                let (mut state, version) = (self.lock(), self.version());
+                if version != seen && state.empty != Some(version) {
+                    return first;
+                }
+                let now = state.monotonic;
+                let retry_at = state.permits[side as usize].take_wakeup(now);
+                retry_at.map(|at| at.since(now)).or_else(|| state.until_due()).unwrap_or(Duration::MAX)
+            };
             let has_changed = tokio::select! {
                 changed = progress.changed() => changed.is_ok(),
                 changed = ready.changed() => changed.is_ok(),
@@ -144,21 +127,5 @@ impl QueuePartition {
                 return first;
             }
         }
-    }
-
-    /// The next time at which a delay ends or a lease expires or, if the group is paused, the end of the pause.
-    fn next_due(&self, now: Monotonic) -> Option<Monotonic> {
-        let (due, ready) = match self.paused_until() {
-            Some(until) => (None, Some(until)),
-            None => {
-                let table = self.table.lock();
-                (table.next_expiry(), table.next_ready())
-            }
-        };
-        let ready = ready.map(|at| {
-            let left = at.saturating_sub(self.now()).max(0).unsigned_abs();
-            now.plus(Duration::from_millis(left).max(WAIT_MIN))
-        });
-        due.map(|due| due.max(now.plus(WAIT_MIN))).into_iter().chain(ready).min()
     }
 }

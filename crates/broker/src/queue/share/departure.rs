@@ -132,7 +132,7 @@ impl EndLeases {
         }
         let Ok(queue) = queues.serve(shard, &self.group).await else { return false };
         let orphaned = |&(offset, holder): &(Offset, Holder)| {
-            let table = queue.table.lock();
+            let table = queue.table();
             let (lease, since) = table.lease(offset)?;
             (lease.holder == holder && lease.is_inherited && !table.has_stream(holder))
                 .then_some((offset, since))

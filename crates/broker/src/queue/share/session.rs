@@ -163,7 +163,7 @@ impl ShareSession {
                 .get(&partition)
                 .and_then(|state| state.led(&self.manager, self.receiver.group()));
             if let Some(queue) = &led {
-                self.lease_ms = queue.table.lock().policy().lease_ms;
+                self.lease_ms = queue.table().policy().lease_ms;
             }
             let is_permitted = result.is_ok();
             for batch in batches.iter().filter(|_| is_permitted) {
@@ -194,7 +194,12 @@ impl ShareSession {
             if let Some(state) = self.partitions.get_mut(&partition).filter(|_| !is_held) {
                 state.delivered.remove(&offset);
             }
-            if let Some(failure) = failure {
+            // As in Kafka, it is no error if a trim has deleted the record.
+            let queue = self.partitions.get(&partition).and_then(|state| state.queue.as_ref());
+            let is_trimmed = queue.is_some_and(|queue| offset < queue.shard.progress().log_start);
+            if let Some(failure) =
+                failure.filter(|of| !(is_trimmed && of.reason == Reason::InvalidRecordState))
+            {
                 results.insert(partition, Err(failure));
             }
         }
@@ -320,9 +325,9 @@ impl ShareSession {
         // The member's heartbeat creates the group, with its configs.
         manager.ensure_group(shard, self.receiver.group(), true).await?;
         let queue = manager.serve(shard, self.receiver.group()).await?;
-        self.lease_ms = queue.table.lock().policy().lease_ms;
+        self.lease_ms = queue.table().policy().lease_ms;
         state.queue = Some(Arc::clone(&queue));
-        state.delivered.extend(queue.inherited_by(self.receiver.worker.holder));
+        state.delivered.extend(queue.lock().inherited_by(self.receiver.worker.holder));
         let joined = self.receiver.add(&queue, &state.delivered.values().cloned().collect::<Vec<_>>()).await;
         if joined.is_err() {
             state.queue = None;
@@ -387,7 +392,7 @@ impl ShareSession {
         state.delivered.extend(deliveries.iter().map(|delivery| (delivery.offset, delivery.id.clone())));
         let read = match state.queue.as_ref().filter(|queue| self.receiver.serves(queue)) {
             Some(queue) => {
-                self.lease_ms = queue.table.lock().policy().lease_ms;
+                self.lease_ms = queue.table().policy().lease_ms;
                 queue.kafka_batches(&deliveries).await
             }
             None => Err(Error::Moved),

@@ -21,7 +21,7 @@ pub(super) fn unsent(id: Bytes) -> Settlement {
 }
 
 pub(super) fn on_close(queue: &QueuePartition, id: Bytes) -> Settlement {
-    let uses_attempt = queue.table.lock().settings().close_uses_attempt == Some(true);
+    let uses_attempt = queue.table().settings().close_uses_attempt == Some(true);
     if uses_attempt { crash(id, CONSUMER_CLOSED) } else { acknowledgement(id, Outcome::Release) }
 }
 

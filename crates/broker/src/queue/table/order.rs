@@ -35,9 +35,10 @@ impl Table {
             return Box::new(self.lane(side).ready.range(..self.held_from()).copied());
         }
         let limit = self.tenant_max().unwrap_or(u32::MAX);
-        // Lower priorities wait until the parked jobs of a higher one have entered.
+        // Lower priorities wait until the parked and deferred jobs of a higher one have entered.
         let lowest = self
             .parked_priority(|tenant| self.leases_of(*tenant) < limit && !paused.contains(tenant))
+            .max(self.deferred.top_priority())
             .unwrap_or(0);
         let ranked = self.lane(side).ranking.walk(limit, paused).take(super::PROBE_WINDOW);
         Box::new(ranked.take_while(move |(class, _)| class.priority >= lowest).map(|(_, offset)| offset))

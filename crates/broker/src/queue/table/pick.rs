@@ -160,8 +160,11 @@ impl Table {
         // A replayed record may have the key of a later one that is leased.
         let may_overlap =
             move |entry: &Entry| self.has_unknown_keys() && entry.since > LogIndex(0) && entry.returns == 0;
+        let is_early = move |offset, entry: &Entry| {
+            may_overlap(entry) || (self.policy.order_by_key && self.follows_deferred(offset, &entry.fields))
+        };
         offsets.filter(|offset| self.is_scanned_to(*offset)).filter_map(move |offset| {
-            Some((offset, self.entries.get(&offset).filter(|entry| !may_overlap(entry))?))
+            Some((offset, self.entries.get(&offset).filter(|entry| !is_early(offset, entry))?))
         })
     }
 

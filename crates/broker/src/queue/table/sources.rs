@@ -9,6 +9,7 @@ use super::{Class, Table};
 use crate::queue::types::request::{PRIORITY_MAX, Side};
 use flotilla_machine::queue::Queue;
 use flotilla_types::{Offset, TimestampMs};
+use std::collections::BTreeSet;
 
 /// The next step that brings records into the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -203,8 +204,15 @@ impl Table {
         self.lines_mut(priority).extent = next.map_or(Extent::Unknown, Extent::Many);
     }
 
+    /// The tenants that need no job from their turn. With a canary, the one that they have may be for the other side.
+    pub fn tenants_with_turn(&self, priority: u8) -> BTreeSet<u64> {
+        let classes =
+            self.lane(Side::Stable).ranking.classes().take_while(|_| self.settings.canary.is_none());
+        classes.filter(|class| class.priority == priority).map(|class| class.tenant).collect()
+    }
+
     /// Whether the table has a ready record of a line.
-    pub fn has_class(&self, class: Class) -> bool {
+    pub(super) fn has_class(&self, class: Class) -> bool {
         self.count_of(class) > 0
     }
 
@@ -247,9 +255,10 @@ impl Table {
         }
     }
 
-    /// Whether a parked job may be ready for a worker.
+    /// Whether a parked or deferred job may be ready for a worker.
     pub(super) fn has_parked_ready(&self) -> bool {
         self.has_waiting_keys()
+            || self.deferred.has_ready()
             || self.lines.iter().any(|of| of.extent != Extent::Few || !of.starts.is_empty())
     }
 
@@ -263,7 +272,7 @@ impl Table {
 
     /// The number of lines of a priority whose next jobs fit. Tenants at their limit of leases cannot fill it.
     pub(super) fn lines_max(&self) -> usize {
-        self.window + self.policy.max_in_flight as usize
+        self.window + self.withheld_max
     }
 
     /// The number of ready records that each line of a priority may have.

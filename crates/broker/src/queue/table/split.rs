@@ -9,7 +9,7 @@
 //! | in the share, with a failed attempt | stable, unless it is absent, so that a share of 100% needs no stable worker |
 
 use super::ranking::Ranking;
-use super::{Entry, Holder, Table};
+use super::{Entry, Holder, Table, WINDOW};
 use crate::queue::types::request::Side;
 use flotilla_types::{Offset, Share, TimestampMs};
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 /// A side is absent after a lease duration without a request, but not before this time, which exceeds the interval of a
 /// waiting `Pull`.
 const ABSENT_MIN_MS: i64 = 10_000;
-/// A side scans for more records only while the other side has fewer ready ones than this.
+/// A side scans for more records only while the other side has fewer ready ones than this, given the largest window.
 const STABLE_LEAD_MAX: usize = 50_000;
 const CANARY_LEAD_MAX: usize = 10_000;
 
@@ -117,11 +117,13 @@ impl Table {
 
     /// Whether a side that wants this many records should scan for more.
     pub(super) fn needs_records(&self, side: Side, wanted: usize) -> bool {
+        let [stable_lead, canary_lead] =
+            [STABLE_LEAD_MAX, CANARY_LEAD_MAX].map(|max| max * self.window / WINDOW);
         let may_lead = match side {
-            Side::Stable => self.lane(Side::Canary).ready.len() < STABLE_LEAD_MAX,
+            Side::Stable => self.lane(Side::Canary).ready.len() < stable_lead,
             Side::Canary => {
                 self.settings.canary.is_some_and(|share| share != Share::ZERO)
-                    && self.lane(Side::Stable).ready.len() < CANARY_LEAD_MAX
+                    && self.lane(Side::Stable).ready.len() < canary_lead
             }
         };
         let lane = self.lane(side);
@@ -132,6 +134,6 @@ impl Table {
             self.has_ready_records(side, wanted)
         };
         // Isolated records do not count as enough.
-        may_lead && !has_enough && lane.ready.len() < STABLE_LEAD_MAX
+        may_lead && !has_enough && lane.ready.len() < stable_lead
     }
 }

@@ -452,7 +452,7 @@ fn chance_breaks_no_order_and_forgets_no_record() {
                         let offset = out[random.below(out.len() as u64) as usize];
                         entry += 1;
                         if random.below(2) == 0 {
-                            let failures = table.known(offset).map_or(0, |(_, failures, _)| failures) + 1;
+                            let failures = table.known(offset).map_or(0, |(_, failures)| failures) + 1;
                             let ready_at = now + random.below(5) as i64;
                             table.returned(offset, &failed(entry, failures, ready_at), now);
                         } else {

@@ -9,12 +9,24 @@
 //! A replayed record always stays, and the number of those is limited.
 
 use super::lines::Extent;
-use super::{Class, Entry, FirstParked, State, Table};
+use super::{Class, Entry, FirstParked, PRIORITY_MAX, State, Table};
 use flotilla_machine::queue::parked::{Fields, Place};
 use flotilla_types::{LogIndex, Offset, TimestampMs};
 
 /// A shorter delay is not worth two commits.
 const SOON_MS: i64 = 2_000;
+/// Fewer jobs are not worth a step.
+const PAGE_MIN: usize = 128;
+
+/// Which of the records that enter the table stay in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::queue) enum Admission {
+    Always,
+    /// They are the next ones of their lines. Those that are ready stay.
+    Next,
+    IfRoom,
+    Never,
+}
 
 /// A record to park.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +38,80 @@ pub(in crate::queue) struct Outgoing {
 }
 
 impl Table {
+    pub fn window(&self) -> usize {
+        self.window
+    }
+
+    /// The number of jobs that a worker's step brings into the table.
+    pub fn page(&self) -> usize {
+        self.window.max(PAGE_MIN)
+    }
+
+    /// Records that exceed a smaller window stay until [`Table::shrink`].
+    pub fn set_window(&mut self, window: usize) {
+        (self.window, self.sized_for) = (window, self.sized_for.max(window));
+        self.withheld_max = self.policy.max_in_flight as usize;
+        if window < self.withheld_max {
+            let failing: usize = self.streams.values().map(|stream| stream.breakers.0.len()).sum();
+            self.withheld_max = self.withheld_max.min(window + self.leases.len() + failing);
+        }
+    }
+
+    pub fn is_oversized(&self) -> bool {
+        self.sized_for > 2 * self.window
+    }
+
+    /// Reduces the table to its window. In log order, ready records that are `only_logged` leave without being parked.
+    pub fn shrink(&mut self, only_logged: impl Fn(Offset) -> bool, now: TimestampMs) {
+        self.sized_for = self.window;
+        for priority in 0..=PRIORITY_MAX {
+            if self.lines(priority).starts.len().max(self.classes_of(priority)) > self.lines_max() {
+                self.start_turns(priority);
+            }
+        }
+        let is_plain = !self.is_ranked() && !self.depends_on_keys();
+        for offset in self.entries.keys().rev().copied().collect::<Vec<_>>() {
+            let Entry { state, since, fields, .. } = self.entries[&offset];
+            let is_new =
+                matches!(state, State::Ready(_)) && since == LogIndex(0) && fields.expire_at.is_none();
+            if is_plain && is_new && only_logged(offset) {
+                self.remove(offset, now);
+                self.rescan(offset);
+            } else {
+                self.limit(offset, false, now);
+            }
+        }
+    }
+
+    /// Whether a job is due so late that it is parked in any case.
+    pub fn is_far(fields: &Fields, now: TimestampMs) -> bool {
+        let until = fields.deliver_at.map(|at| at.min(fields.expire_at.unwrap_or(at)));
+        until.is_some_and(|until| until > now.saturating_add(SOON_MS))
+    }
+
+    /// Decides whether a record that has just entered stays.
+    pub fn admit(&mut self, offset: Offset, admission: Admission, now: TimestampMs) {
+        match admission {
+            Admission::Always => {}
+            Admission::Next | Admission::IfRoom => self.limit(offset, admission == Admission::Next, now),
+            Admission::Never => self.send_out(offset),
+        }
+    }
+
+    /// Whether a ranked table would keep another ready record.
+    pub(super) fn has_share_for(&self, offset: Offset, class: Class) -> bool {
+        !self.follows_line(offset, class)
+            && match self.count_of(class) {
+                0 => self.classes_of(class.priority) < self.lines_max(),
+                count => count < self.share(class.priority),
+            }
+    }
+
+    fn follows_line(&self, offset: Offset, class: Class) -> bool {
+        let lines = self.lines(class.priority);
+        lines.extent != Extent::Few || lines.starts.get(&class.tenant).is_some_and(|start| *start < offset)
+    }
+
     /// Marks a new record to be parked, unless it may stay. With `is_needed`, it may if it is ready.
     pub fn limit(&mut self, offset: Offset, is_needed: bool, now: TimestampMs) {
         let Some(entry) = self.entries.get(&offset) else { return };
@@ -43,9 +129,7 @@ impl Table {
     }
 
     fn admits(&mut self, offset: Offset, class: Class) -> bool {
-        let lines = self.lines(class.priority);
-        if lines.extent != Extent::Few || lines.starts.get(&class.tenant).is_some_and(|start| *start < offset)
-        {
+        if self.follows_line(offset, class) {
             return false;
         }
         if !self.is_ranked() {

@@ -138,3 +138,36 @@ async fn an_isolated_job_shares_its_worker_with_no_job_of_another_leader() {
         assert_eq!(received_within(&ordinary, 10).await[0].delivery_count, 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_text_of_a_failure_has_no_effect() {
+    use flotilla_machine::queue::{CONNECTION_LOST, CONSUMER_CLOSED, CONSUMER_RELEASED};
+    for text in ["boom", LEASE_EXPIRED, CONNECTION_LOST, CONSUMER_CLOSED, CONSUMER_RELEASED] {
+        let node = node_with(&["a", "b", "c", "d"]).await;
+        for _ in 0..4 {
+            let (job, reason) = (take(&node.broker, 1).await.remove(0), with_stack(text.to_owned(), ""));
+            let retry = Settlement { delay: Some(Duration::ZERO), reason, ..says(&job, Outcome::Retry) };
+            assert_eq!(settle(&node.broker, retry).await, None);
+        }
+        let job = jobs::get(&node, 0).await;
+        assert_eq!((job.attempts, &*job.last_error, &*job.stack), (4, text, ""));
+        assert_eq!(take_now(&node.broker).await, [0, 1, 2, 3], "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_no_library_claims_from_a_new_leader_keeps_its_attempt() {
+    for (has_new_leader, attempt) in [(false, 2), (true, 1)] {
+        let mut cluster = leaders::start(&["a"]).await;
+        let (leader, others) = leaders::leader_and_others(&cluster);
+        let request =
+            Open { options: StreamOptions { sequence: 1, ..Default::default() }, ..open("a", Vec::new()) };
+        let stream = cluster.broker(leader).receive(&context(), request).await.unwrap();
+        assert_eq!(received_within(&stream, 10).await.len(), 1);
+        drop(stream);
+        if has_new_leader {
+            cluster.kill(leader);
+        }
+        assert_eq!(take(&others[0], 1).await[0].delivery_count, attempt);
+    }
+}

@@ -5,8 +5,8 @@ use super::classes::{acknowledge, await_scan, header, job, work};
 use super::filters::{keyed, set};
 use super::*;
 use crate::admin::Trim;
-use crate::queue::backlog::GAPS_MAX;
 use crate::queue::partition::read_queue;
+use crate::queue::state::budget::GAPS_MAX;
 use crate::queue::table::WINDOW;
 use crate::telemetry::metrics::SourceLabel;
 use flotilla_machine::queue::DEAD_MAX;
@@ -24,7 +24,7 @@ pub(super) fn in_memory(broker: &Broker) -> usize {
         .queues
         .local
         .current(shard.id(), &group())
-        .map_or(0, |queue| queue.table.lock().records_from(Offset(0)));
+        .map_or(0, |queue| queue.table().records_from(Offset(0)));
     let state = read_queue(&shard, &group(), |queue| {
         queue.pieces() + queue.returned_count() + queue.residents().len()
     });

@@ -219,5 +219,5 @@ async fn of_two_policies_set_at_once_the_leader_goes_on_with_the_one_that_the_pa
     let command = Command::Define { group: group(), definition, start: Offset(0), now: 0 };
     crate::queue::partition::configure(&node.broker.core, &queue.shard, command).await.unwrap();
     queue.adopt().await.unwrap();
-    assert_eq!(*queue.table.lock().policy(), policy);
+    assert_eq!(*queue.table().policy(), policy);
 }

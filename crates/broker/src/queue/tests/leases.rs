@@ -1,7 +1,8 @@
 //! Records that workers have, lose, keep and give back.
 
 use super::*;
-use crate::queue::backlog::Found;
+use crate::queue::state::reads::Found;
+use crate::queue::table::Admission;
 use flotilla_types::Clock;
 use futures::FutureExt;
 
@@ -37,8 +38,8 @@ async fn a_record_that_is_settled_while_the_leader_looks_at_it_goes_to_nobody() 
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
     let queue = node.broker.queues.serve(shard, &group()).await.unwrap();
     assert_eq!(settle(&node.broker, says(&held, Outcome::Acknowledge)).await, None);
-    let as_read_before = Found { offset: held.offset, fields: Default::default(), is_excluded: false };
-    queue.learn(vec![as_read_before], |_, _, _| (), |_| ()).await.unwrap();
+    let as_read_before = Found { offset: held.offset, ..Found::default() };
+    queue.lock().learn(vec![as_read_before], &Vec::new(), Admission::Always, None).unwrap();
     assert_eq!(take_now(&node.broker).await, [0_u64; 0]);
 }
 
@@ -48,7 +49,7 @@ async fn a_record_that_the_leader_has_lost_sight_of_is_found_again() {
     let first = take(&node.broker, 1).await.remove(0);
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
     let queue = node.broker.queues.serve(shard, &group()).await.unwrap();
-    queue.table.lock().settled(first.offset, 0);
+    queue.table().settled(first.offset, 0);
     let found = take(&node.broker, 1).await.remove(0);
     assert_eq!((found.offset, found.delivery_count), (first.offset, 1));
     assert_ne!(found.id, first.id, "two workers never have it under one name");

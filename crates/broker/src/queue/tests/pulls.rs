@@ -93,3 +93,37 @@ async fn a_shutdown_or_revoked_access_ends_an_idle_stream_before_its_next_reques
         assert!(matches!(ended, Ok(Err(_))), "{credit}, {is_revoked}: {ended:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_frozen_leader_does_not_delay_the_jobs_of_other_partitions() {
+    for (fair_by, max_wait) in
+        [(None, SOON), (None, Duration::ZERO), (Some(flotilla_types::Selector::Key), SOON)]
+    {
+        let cluster = start().await;
+        let broker = cluster.broker(NodeId(1));
+        filters::set(broker, Setting::FairBy(fair_by)).await;
+        let led_by = |node| {
+            let placed = &broker.routes().topics[&topic()].partitions.clone();
+            (0..PARTITIONS)
+                .find(|number| broker.core.who_leads(&placed[*number as usize]) == Some(NodeId(node)))
+        };
+        let partitions = until("three leaders", async || Some([led_by(1)?, led_by(2)?, led_by(3)?])).await;
+        send(broker, partitions[2..].iter().copied()).await;
+        cluster.delay_requests(NodeId(3), SOON);
+        for partition in partitions[..2].iter().copied().cycle().take(20) {
+            send(broker, partition..=partition).await;
+            let context = context();
+            let pulled = tokio::time::timeout(
+                Duration::from_millis(500),
+                broker.pull(&context, Pull { max_wait, ..pull(1) }),
+            );
+            let job = pulled.await.expect("no wait for the frozen leader").unwrap().remove(0);
+            assert_eq!(job.partition, PartitionId(partition));
+            assert_eq!(settle(broker, says(&job, Outcome::Acknowledge)).await, None);
+            tokio::time::sleep(Duration::from_millis(400)).await;
+        }
+        cluster.delay_requests(NodeId(3), Duration::ZERO);
+        let job = take(broker, 1).await.remove(0);
+        assert_eq!((job.partition, job.delivery_count), (PartitionId(partitions[2]), 1));
+    }
+}

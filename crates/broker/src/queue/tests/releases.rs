@@ -1,8 +1,8 @@
 //! Every way in which a worker returns a record without a failed attempt is bounded, except for a snooze.
 
 use super::*;
-use crate::queue::partition::history::TOO_MANY_RELEASES;
-use crate::queue::partition::release::{IMMEDIATE_MAX, RELEASES_MAX};
+use crate::queue::state::decisions::{IMMEDIATE_MAX, RELEASES_MAX};
+use crate::queue::types::stack::TOO_MANY_RELEASES;
 
 #[derive(Clone, Copy, Debug)]
 enum Way {

@@ -71,7 +71,7 @@ async fn waiting_streams_do_not_wait_for_the_commits_of_each_other() {
     cluster.silence(leader);
     tokio::time::sleep(2 * delay).await;
     let shard = broker.routes().topics[&topic()].partitions[0].shard;
-    assert_eq!(broker.queues.local.current(shard, &group()).unwrap().table.lock().acquired(), 3);
+    assert_eq!(broker.queues.local.current(shard, &group()).unwrap().table().acquired(), 3);
     assert!(workers.try_join_next().is_none(), "a lease is committed before its delivery");
 }
 

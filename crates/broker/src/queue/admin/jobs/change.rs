@@ -4,7 +4,6 @@ use super::parked::next_open;
 use super::selection::{Match, Matches, READ_BYTES, READS_MAX, offsets};
 use crate::core::DropCause;
 use crate::forward::{RequestError, Retry, Wire, declare_request};
-use crate::queue::backlog::{Admission, GAPS_MAX};
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::{QueuePartition, configure};
 use crate::queue::types::request::is_default;
@@ -90,13 +89,15 @@ impl QueueManager {
             run.1 = run.1.min(searched);
             run.0 < run.1
         });
-        queue.with_parking(|parking| parked.retain(|offset, _| parking.void_of(*offset).is_none()))?;
+        queue.read_state(|state| {
+            parked.retain(|offset, job| !state.standing(*offset, Some(job)).is_settled())
+        })?;
         queue.refuse_expiring(&expiring, searched, &parked, revoke_leases)?;
         let (dead, waiting): (Vec<Job>, Vec<Job>) =
             parked.into_values().partition(|job| job.place == Place::Dead);
         let untaken: Vec<Offset> = waiting.iter().map(|job| job.offset).filter(|_| validate_only).collect();
         if !validate_only {
-            queue.take_jobs(waiting, Admission::Always).await?;
+            queue.take_jobs(waiting).await?;
         }
         let (mut counts, stopped) = match due {
             Some(due) => queue.reschedule(&runs, due, validate_only).await?,
@@ -110,7 +111,7 @@ impl QueueManager {
             (counts.cancelled, counts.leased) =
                 (counts.cancelled + revoked, counts.leased.saturating_sub(revoked));
         } else if due.is_none() {
-            queue.report_cancelled(leased.into_iter())?;
+            queue.lock().report_cancelled(leased.into_iter())?;
         }
         counts.cancelled += untaken.iter().filter(|offset| **offset < next).count() as u64;
         counts.archiving += dead.iter().filter(|job| job.offset < next).count() as u64;
@@ -155,13 +156,11 @@ impl QueuePartition {
         if expiring.jobs.is_empty() {
             return Ok(());
         }
-        let held: BTreeSet<Offset> = self.table.lock().leased().filter(|_| !revoke_leases).collect();
+        let held: BTreeSet<Offset> = self.table().leased().filter(|_| !revoke_leases).collect();
         let first = self.read_state(|state| {
-            let would_expire = |offset: &Offset| match parked.get(offset) {
-                Some(job) if job.place == Place::Dead => false,
-                Some(job) => job.record(0).is_none_or(|of| !of.is_replayed),
-                None if state.is_closed(*offset) || held.contains(offset) => false,
-                None => state.record(*offset).is_none_or(|of| of.dead.is_none() && !of.is_replayed),
+            let would_expire = |offset: &Offset| {
+                let record = state.standing(*offset, parked.get(offset)).live();
+                !held.contains(offset) && record.is_some_and(|record| !record.is_replayed)
             };
             let jobs = expiring.jobs.range(..end).filter(|(offset, _)| would_expire(offset));
             jobs.map(|(offset, expiry)| (*expiry, *offset)).min()
@@ -177,7 +176,7 @@ impl QueuePartition {
 
     /// The leased jobs of the runs below `end`, except for those with a settlement in an open transaction.
     fn leased_in(&self, runs: &[Run], end: Offset) -> Result<Vec<Offset>, Error> {
-        let leased: BTreeSet<Offset> = self.table.lock().leased().filter(|offset| *offset < end).collect();
+        let leased: BTreeSet<Offset> = self.table().leased().filter(|offset| *offset < end).collect();
         let selected = runs.iter().flat_map(|(from, to)| leased.range(from..to)).copied();
         self.read_state(|state| {
             selected.filter(|offset| !state.is_closed(*offset) && state.pending(*offset).is_none()).collect()
@@ -187,23 +186,20 @@ impl QueuePartition {
     /// Ends leases without an attempt, and notifies their workers. Jobs that are not cancelled return at `due`.
     async fn revoke(self: &Arc<Self>, leased: Vec<Offset>, due: Option<TimestampMs>) -> Result<u64, Error> {
         let delay_ms = due.map_or(0, |due| due.saturating_sub(self.now()).max(0).unsigned_abs());
-        let lease_of = |offset| Some((offset, self.table.lock().lease(offset)?));
-        let leases: Vec<_> = leased.into_iter().filter_map(lease_of).collect();
-        let end =
-            |&(offset, (_, since)): &_| Settlement::End { offset, since, how: End::Released { delay_ms } };
-        let (results, mut revoked) = (self.settle(leases.iter().map(end).collect()).await, 0);
-        for ((offset, (lease, since)), result) in leases.into_iter().zip(results) {
-            match result {
-                Ok(_) => {
-                    revoked += 1;
-                    self.table.lock().lose(lease.holder, offset, since);
-                }
-                // Its worker has settled it in the meantime.
-                Err(Error::Rules(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        self.notify_all();
+        let (leases, responses) = {
+            let mut state = self.lock();
+            let end = |offset| {
+                let (lease, since) = state.table.lease(offset)?;
+                Some((
+                    (lease.holder, (offset, since)),
+                    Settlement::End { offset, since, how: End::Released { delay_ms } },
+                ))
+            };
+            let (leases, settlements) = leased.into_iter().filter_map(end).unzip();
+            (leases, self.enqueue(&mut state, settlements))
+        };
+        let (revoked, result) = self.report_lost(leases, responses).await;
+        result?;
         if due.is_none() {
             self.env.core.metrics.queue_cancelled.inc_by(revoked);
             self.count("cancelled", revoked);
@@ -219,13 +215,10 @@ impl QueuePartition {
         validate_only: bool,
     ) -> Result<(Cancelled, Option<Offset>), Error> {
         let (mut counts, mut free, mut stopped) = (Cancelled::default(), Vec::new(), None);
-        let held: BTreeSet<Offset> = self.table.lock().leased().collect();
+        let held: BTreeSet<Offset> = self.table().leased().collect();
         let ready_at = due.saturating_add(self.log_time_ahead(self.now()));
         self.read_state(|state| {
-            let is_open = |offset: &Offset| {
-                !state.is_closed(*offset) && state.record(*offset).is_none_or(|of| of.dead.is_none())
-            };
-            for offset in offsets(runs).filter(is_open) {
+            for offset in offsets(runs).filter(|offset| state.live_in_memory(*offset).is_some()) {
                 if held.contains(&offset) {
                     counts.leased += 1;
                 } else if free.len() < RESCHEDULED_MAX {
@@ -266,7 +259,7 @@ impl QueuePartition {
         runs: &[Run],
         validate_only: bool,
     ) -> Result<(Cancelled, Option<Offset>), Error> {
-        let mut held: BTreeSet<Offset> = self.table.lock().leased().collect();
+        let mut held: BTreeSet<Offset> = self.table().leased().collect();
         let (mut counts, mut ranges, mut stopped) = (Cancelled::default(), Vec::new(), None);
         self.read_state(|state| {
             held.extend(state.pending_offsets());
@@ -362,19 +355,22 @@ impl QueuePartition {
 
     /// Keeps the memory of a series of requests bounded. Their jobs may wait again, or have left gaps in a backlog.
     async fn park_surplus(&self, runs: &[Run]) -> Result<(), Error> {
-        if let Some(((from, _), (_, to))) = runs.first().zip(runs.last())
-            && self.read_state(Queue::pieces)? > GAPS_MAX
-        {
-            self.revisit_now((*from, *to));
-        }
-        let now = self.now();
-        {
-            let mut table = self.table.lock();
-            let known: Vec<Offset> =
-                runs.iter().flat_map(|run| table.fields_between(*run)).map(|(offset, _)| offset).collect();
-            known.into_iter().for_each(|offset| table.limit(offset, false, now));
-        }
-        let must_park = self.table.lock().must_park();
+        let pieces = self.read_state(Queue::pieces)?;
+        let must_park = {
+            let (mut state, now) = (self.lock(), self.now());
+            if let Some(((from, _), (_, to))) =
+                runs.first().zip(runs.last()).filter(|_| pieces > state.limits.gaps)
+            {
+                state.backlog.revisit_now((*from, *to));
+            }
+            let known: Vec<Offset> = runs
+                .iter()
+                .flat_map(|run| state.table.fields_between(*run))
+                .map(|(offset, _)| offset)
+                .collect();
+            known.into_iter().for_each(|offset| state.table.limit(offset, false, now));
+            state.table.must_park()
+        };
         while must_park && self.park_outgoing().await? {}
         Ok(())
     }
@@ -395,7 +391,7 @@ impl QueuePartition {
         let Outcome::Skipped { records } = configure(&self.env.core, &self.shard, command).await? else {
             return Err(Error::unexpected("a cancellation"));
         };
-        let mut table = self.table.lock();
+        let mut table = self.table();
         for range in ranges {
             table.remove_unleased(range, now);
         }

@@ -28,7 +28,7 @@ impl QueueManager {
         let excluded: Vec<Run> = excluded.map(|offset| (offset, offset.next())).collect();
         let (parked, _) = queue.parked_in(&excluded, excluded.len() + 1).await?;
         queue.read_state(|state| {
-            let is_unsettled = |offset: &Offset| !state.is_closed(*offset) || parked.contains_key(offset);
+            let is_unsettled = |offset: &Offset| !state.standing(*offset, parked.get(offset)).is_settled();
             let jobs = offsets(&excluded).filter(is_unsettled).count() as u64;
             match searched >= end {
                 true => Count::Exact(jobs),

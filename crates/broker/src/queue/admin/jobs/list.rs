@@ -121,7 +121,9 @@ fn next_possible(
     let (open, logged) = (next_open(queue, target, from), from.max(log_start));
     let next = |state: &JobState| match state {
         JobState::Running | JobState::Retrying => queue.next_tracked(open),
-        JobState::Dead | JobState::Cancelled => queue.next_tracked(open.min(logged)),
+        JobState::Dead | JobState::Cancelled => {
+            queue.next_tracked(open).into_iter().chain(queue.next_unfinished(logged)).min()
+        }
         JobState::Waiting | JobState::Delayed | JobState::Uncommitted => Some(open),
         JobState::Finished | JobState::Expired | JobState::Skipped | JobState::Settled => {
             Some(open.min(logged))

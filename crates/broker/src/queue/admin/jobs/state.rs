@@ -2,8 +2,7 @@
 
 use crate::queue::types::batch::DecodedBatch;
 use crate::queue::types::stack;
-use flotilla_machine::queue::parked::{self, VoidCause};
-use flotilla_machine::queue::{Cause, Fate, Queue, Record};
+use flotilla_machine::queue::{Cause, Fate, Queue, Record, Standing, parked};
 use flotilla_types::trace::Carried;
 use flotilla_types::{Offset, PartitionId, TimestampMs, record};
 use serde::{Deserialize, Serialize};
@@ -117,12 +116,12 @@ impl Stored<'_> {
     /// Returns `None` if `states` has entries, but not the job's.
     pub fn describe(&self, queue: &Queue, partition: PartitionId, states: &[JobState]) -> Option<Job> {
         let (offset, bytes) = (self.offset, self.batch.record(self.offset).unwrap_or_default());
-        let valid = self.parked.filter(|_| queue.parking().void_of(offset).is_none());
-        let parked = valid.and_then(|job| job.record(queue.parking().shift())).unwrap_or_default();
+        let (standing, none) = (queue.standing(offset, self.parked), Record::default());
         let parts = record::Parts::read(&bytes).ok();
-        let record = match queue.fate(offset) {
-            Some(Fate::Dead(record)) => record,
-            _ => queue.record(offset).unwrap_or(&parked),
+        let record = match &standing {
+            Standing::Waiting(record) | Standing::Held(record) | Standing::Dead(record) => record,
+            Standing::Settled(Some(Fate::Dead(record))) => record,
+            Standing::Settled(_) | Standing::Deleted => &none,
         };
         let times = parts.as_ref().filter(|_| !record.is_replayed);
         let deliver_at = times.and_then(|parts| parts.deliver_at_ms).filter(|_| record.due().is_none());
@@ -133,7 +132,7 @@ impl Stored<'_> {
             .saturating_sub(self.ahead)
             .max(deliver_at.unwrap_or(0));
         let expires = times.and_then(|parts| parts.expire_at_ms);
-        let state = self.state(queue, record, due, expires.is_some_and(|at| at <= self.now));
+        let state = self.state(queue, (&standing, record), due, expires.is_some_and(|at| at <= self.now));
         if !states.is_empty() && !states.contains(&state) {
             return None;
         }
@@ -161,23 +160,24 @@ impl Stored<'_> {
         })
     }
 
-    fn state(&self, queue: &Queue, record: &Record, due: TimestampMs, is_expired: bool) -> JobState {
-        let offset = self.offset;
-        let void = self.parked.and(queue.parking().void_of(offset)).map(|void| void.cause);
-        let is_settled = queue.is_closed(offset) && (self.parked.is_none() || void.is_some());
-        match (queue.fate(offset), &record.dead) {
-            _ if void == Some(VoidCause::Skipped) => JobState::Skipped,
-            _ if matches!(void, Some(VoidCause::Trimmed | VoidCause::Dropped)) => JobState::Deleted,
+    fn state(
+        &self,
+        queue: &Queue,
+        (standing, record): (&Standing, &Record),
+        due: TimestampMs,
+        is_expired: bool,
+    ) -> JobState {
+        let is_known = queue.tracking().is_some_and(|start| self.offset >= start.fates_from);
+        match (standing, &record.dead) {
+            (Standing::Deleted, _) => JobState::Deleted,
             (_, Some(death)) if death.cause == Cause::Expired => JobState::Expired,
             (_, Some(_)) => JobState::Dead,
-            (Some(Fate::Cancelled), _) => JobState::Cancelled,
-            (Some(Fate::Skipped), _) => JobState::Skipped,
-            _ if is_settled && queue.tracking().is_none_or(|start| offset < start.fates_from) => {
-                JobState::Settled
-            }
-            _ if queue.lease(offset).is_some() || queue.pending(offset).is_some() => JobState::Running,
+            (Standing::Held(_), _) => JobState::Running,
+            (Standing::Settled(Some(Fate::Cancelled)), _) => JobState::Cancelled,
+            (Standing::Settled(Some(Fate::Skipped)), _) => JobState::Skipped,
+            (Standing::Settled(_), _) if !is_known => JobState::Settled,
             _ if self.is_excluded && !record.is_replayed => JobState::Skipped,
-            _ if is_settled => JobState::Finished,
+            (Standing::Settled(_), _) => JobState::Finished,
             _ if self.is_uncommitted => JobState::Uncommitted,
             _ if is_expired => JobState::Expired,
             _ if due > self.now && (record.failures == 0 || record.due() == Some(record.ready_at)) => {

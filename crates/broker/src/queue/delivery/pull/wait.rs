@@ -95,7 +95,7 @@ impl QueueManager {
             let watch = Watch::new(&queues, side);
             for queue in &queues {
                 queue.check_led()?;
-                if !queue.is_idle(CHECK_INTERVAL) && self.has_records(queue, side).await? {
+                if !queue.lock().is_idle(CHECK_INTERVAL) && self.has_records(queue, side).await? {
                     return Ok(());
                 }
             }

@@ -36,7 +36,8 @@ const POLL_TIME: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(in crate::queue) struct Round {
     turns: std::vec::IntoIter<Turn<Arc<QueuePartition>>>,
-    spread: Spread,
+    /// Whether the tenants wait in different numbers of partitions.
+    is_uneven: bool,
     /// Whether the worker is free for an isolated job.
     is_idle: bool,
     /// See [`Receiver::poll_time`].
@@ -95,13 +96,12 @@ impl Receiver {
         // A share session has all partitions of its node, and requests their records in every fetch.
         // A suspension ends only in a round with partitions.
         let skips = self.worker.is_share_consumer && !self.is_suspended();
-        let may_skip = |queue: &QueuePartition| skips && queue.is_idle(CHECK_INTERVAL);
+        let may_skip = |queue: &QueuePartition| skips && queue.lock().is_idle(CHECK_INTERVAL);
         let mut queues: Vec<_> =
             self.queues.iter().filter(|queue| !may_skip(queue) && is_selected(queue)).cloned().collect();
         let within = self.poll_time();
         let from = self.manager.time_ago(within);
-        let holdings =
-            self.queues.iter().map(|queue| queue.table.lock().holdings_since(self.worker.holder, from));
+        let holdings = self.queues.iter().map(|queue| queue.table().holdings_since(self.worker.holder, from));
         let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
         let outranked = self.outranked.swap(0, Ordering::Relaxed);
         let may_isolate = self.manager.clock.monotonic() >= *self.isolation_after.lock();
@@ -126,21 +126,22 @@ impl Receiver {
         let (first, priorities) = (self.next.fetch_add(1, Ordering::Relaxed), self.priorities().await?);
         // A worker that has drained for an isolated record must receive it before the records of other partitions.
         let has_isolated =
-            |queue: &Arc<QueuePartition>| held == 0 && queue.table.lock().has_isolated(self.options.side);
-        let turns = priorities.turns(queues, first, |queue| [queue.id()], has_isolated);
-        Ok(Round { turns: turns.into_iter(), spread: self.spread().await?, is_idle, within, outranked })
+            |queue: &Arc<QueuePartition>| held == 0 && queue.table().has_isolated(self.options.side);
+        let spread = self.spread().await?;
+        let turns =
+            priorities.turns(queues, (first, &spread), |queue| [queue.id()], has_isolated).into_iter();
+        Ok(Round { turns, is_uneven: spread != Spread::default(), is_idle, within, outranked })
     }
 
     async fn choose(&self, round: &mut Round, room: Room) -> Result<Option<Offer>, Error> {
-        while let Some(Turn { source: queue, min_priority, is_outranked }) = round.turns.next() {
-            let (left_out, priority) = round.spread.draw(queue.id());
+        while let Some(Turn { source: queue, min_priority, is_outranked, left_out }) = round.turns.next() {
             if is_outranked {
                 self.outranked.store(round.outranked.saturating_add(1), Ordering::Relaxed);
-            } else if round.spread != Spread::default() {
+            } else if round.is_uneven {
                 // No local event reports the next draw.
                 self.outranked.fetch_max(1, Ordering::Relaxed);
             }
-            if queue.is_idle(CHECK_INTERVAL) {
+            if queue.lock().is_idle(CHECK_INTERVAL) {
                 continue;
             }
             let request = AcquireRequest {
@@ -151,7 +152,7 @@ impl Receiver {
                 is_idle: round.is_idle,
                 stream: Some(self.number),
                 lease: None,
-                min_priority: min_priority.max(priority),
+                min_priority,
                 left_out,
                 options: self.options,
             };
@@ -177,8 +178,7 @@ impl Receiver {
     /// The age of the oldest records that could share a poll with the next ones, unless all of the worker's records count.
     /// Older ones may be long jobs, or have been dropped at a leader change, and must not block a last attempt.
     fn poll_time(&self) -> Option<Duration> {
-        let has_crashed =
-            |queue: &Arc<QueuePartition>| queue.table.lock().has_crashed_record(self.options.side);
+        let has_crashed = |queue: &Arc<QueuePartition>| queue.table().has_crashed_record(self.options.side);
         let fetched_at = self.fetched_at.filter(|_| !self.queues.iter().any(has_crashed))?;
         Some(self.manager.clock.monotonic().since(fetched_at) + POLL_TIME)
     }
@@ -189,7 +189,7 @@ impl Receiver {
 
     fn isolated_since(&self, queue: &QueuePartition) -> Option<TimestampMs> {
         let now = queue.now();
-        queue.table.lock().isolated_since(self.worker.holder, self.options.side, now)
+        queue.table().isolated_since(self.worker.holder, self.options.side, now)
     }
 
     /// When the first isolated job that is next in its partition became ready.
@@ -215,7 +215,7 @@ impl Receiver {
     /// Whether the partition's offer could put an isolated job and a job of another partition on the worker.
     async fn must_withdraw(&self, queue: &QueuePartition, within: Option<Duration>) -> bool {
         let (manager, holder) = (&self.manager, self.worker.holder);
-        let is_isolated = queue.table.lock().holdings_since(holder, manager.time_ago(within)).1;
+        let is_isolated = queue.table().holdings_since(holder, manager.time_ago(within)).1;
         if !is_isolated {
             return self.is_suspended();
         }
@@ -232,22 +232,22 @@ impl Receiver {
 
     fn must_drain(&self, has_older_elsewhere: bool) -> bool {
         let (holder, side, now) = (self.worker.holder, self.options.side, self.manager.clock.wall());
-        self.queues.iter().any(|queue| queue.table.lock().has_isolated(side)) && {
+        self.queues.iter().any(|queue| queue.table().has_isolated(side)) && {
             let since = self.first_isolated().unwrap_or(0);
             let has_older = has_older_elsewhere
-                || self.queues.iter().any(|queue| queue.table.lock().has_older_lease(holder, since));
-            self.queues.iter().any(|queue| queue.table.lock().must_drain(holder, side, has_older, now))
+                || self.queues.iter().any(|queue| queue.table().has_older_lease(holder, since));
+            self.queues.iter().any(|queue| queue.table().must_drain(holder, side, has_older, now))
         }
     }
 
     /// Includes the worker's other streams in all topics of the group, unless this one has no job that they could outrank.
     async fn priorities(&self) -> Result<Priorities, Error> {
-        if self.queues.first().is_none_or(|queue| queue.table.lock().settings().priority_by.is_none()) {
+        if self.queues.first().is_none_or(|queue| queue.table().settings().priority_by.is_none()) {
             return Ok(Priorities::default());
         }
         let (manager, group) = (Arc::clone(&self.manager), self.group.clone());
         let (holder, side, now) = (self.worker.holder, self.options.side, manager.clock.wall());
-        self.queues.iter().for_each(|queue| queue.table.lock().record_demand(holder, now));
+        self.queues.iter().for_each(|queue| queue.table().record_demand(holder, now));
         let all = self.all_leaders()?;
         let count = all.values().map(Vec::len).sum::<usize>();
         if count < 2 {
@@ -270,10 +270,10 @@ impl Receiver {
     /// Includes the worker's other streams, like `priorities`.
     async fn spread(&self) -> Result<Spread, Error> {
         let (holder, side, now) = (self.worker.holder, self.options.side, self.manager.clock.wall());
-        if self.queues.first().is_none_or(|queue| queue.table.lock().settings().fair_by.is_none()) {
+        if self.queues.first().is_none_or(|queue| queue.table().settings().fair_by.is_none()) {
             return Ok(Spread::default());
         }
-        self.queues.iter().for_each(|queue| queue.table.lock().record_demand(holder, now));
+        self.queues.iter().for_each(|queue| queue.table().record_demand(holder, now));
         if self.manager.is_spread_evenly(&self.group) {
             return Ok(Spread::default());
         }

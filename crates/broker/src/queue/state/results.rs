@@ -61,7 +61,7 @@ pub struct FailedAttempt {
     pub error: String,
 }
 
-pub(super) fn headline(reason: &str) -> String {
+pub(in crate::queue) fn headline(reason: &str) -> String {
     let line = stack::split(reason).0.trim_start().lines().next().unwrap_or_default();
     line[..line.floor_char_boundary(HEADLINE_BYTES)].to_owned()
 }

@@ -1,5 +1,6 @@
 //! The leader's positions in a group's backlog. They change only under the delivery lock, and a new leader starts without any.
 
+use super::relocation::Relocation;
 use crate::queue::types::error::Error;
 use crate::queue::types::run::Run;
 use flotilla_machine::queue::parked::{Index, Key, Park};
@@ -36,8 +37,6 @@ pub(in crate::queue) struct Backlog {
     pub examined: Offset,
     /// The ranges among them that must be read again: by their first offset, their end and the time.
     revisits: BTreeMap<Offset, (Offset, TimestampMs)>,
-    /// The fields of the table's records below this offset are replicated.
-    pub kept_to: Offset,
     /// The parked jobs below this offset have the current layout.
     pub refiled_to: Offset,
     pub relocation: Option<Relocation>,
@@ -56,17 +55,6 @@ impl std::fmt::Debug for InFlight {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("InFlight").field("changes", &self.park.changes.len()).finish_non_exhaustive()
     }
-}
-
-/// A pass that writes the rows of the jobs below an offset again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::queue) struct Relocation {
-    /// The part that is left.
-    pub range: Run,
-    /// The checkpoint to which the log can be purged afterwards. Without one, jobs that have a copy are left alone.
-    pub checkpoint: Option<LogIndex>,
-    /// Whether it copies all records.
-    pub copies: bool,
 }
 
 impl Backlog {
@@ -95,12 +83,24 @@ impl Backlog {
         (*end, *time) = (to.max(*end), at.min(*time));
     }
 
-    /// The ranges that are due, from the scan's `cursor` on.
-    pub fn due_revisits(&mut self, cursor: Offset, now: TimestampMs) -> impl Iterator<Item = Run> {
+    /// Has the records of a range examined again, because their replicated state has changed.
+    pub fn revisit_now(&mut self, (from, to): Run) {
+        if from < self.examined {
+            self.revisit((from, to.min(self.examined)), TimestampMs::MIN);
+        }
+    }
+
+    /// Removes the ranges that the scan has passed.
+    pub fn forget_revisits(&mut self, cursor: Offset) {
         while let Some(passed) = self.revisits.first_entry().filter(|first| first.get().0 <= cursor) {
             passed.remove();
         }
-        self.revisits.iter().filter(move |(_, (_, at))| *at <= now).map(|(from, (to, _))| (*from, *to))
+    }
+
+    /// The ranges that are due, from the scan's `cursor` on.
+    pub fn due_revisits(&self, cursor: Offset, now: TimestampMs) -> impl Iterator<Item = Run> {
+        let due = self.revisits.iter().filter(move |(_, (to, at))| *at <= now && *to > cursor);
+        due.map(|(from, (to, _))| (*from, *to))
     }
 
     /// Records that a due range has been read up to `end`.

@@ -1,15 +1,13 @@
 //! Derives the [`Fields`] of a job from its record and the group's settings.
 
-use crate::queue::partition::QueuePartition;
+use super::State;
 use crate::queue::types::batch::DecodedBatch;
 use crate::queue::types::error::Error;
-use crate::queue::types::excluded::Excluded;
 use crate::queue::types::request::PRIORITY_MAX;
 use flotilla_machine::queue::Settings;
 use flotilla_machine::queue::parked::Fields;
 use flotilla_types::trace::Carried;
 use flotilla_types::{Offset, PartitionId, record};
-use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The priority of a record without a valid one.
@@ -21,37 +19,30 @@ const AHEAD_MAX_MS: i64 = 10_000;
 
 /// Everything that the fields depend on besides the record.
 #[derive(Debug)]
-pub(super) struct Deriver {
+pub(in crate::queue) struct Deriver {
     pub settings: Settings,
     is_ranked: bool,
     partition: PartitionId,
     pub layout: u32,
 }
 
-/// A job from the store whose fields may be outdated.
-pub(super) struct Stored {
-    pub offset: Offset,
-    pub fields: Fields,
-    pub has_copy: bool,
-    pub is_excluded: bool,
-}
+impl State {
+    pub fn deriver(&self, partition: PartitionId) -> Deriver {
+        let (settings, is_ranked) = (self.table.settings().clone(), self.table.is_ranked());
+        Deriver { settings, is_ranked, partition, layout: self.backlog.layout }
+    }
 
-impl QueuePartition {
-    pub(super) fn deriver(&self) -> Deriver {
-        let table = self.table.lock();
-        Deriver {
-            settings: table.settings().clone(),
-            is_ranked: table.is_ranked(),
-            partition: self.place.partition,
-            layout: self.backlog.lock().layout,
-        }
+    /// Whether the log time has been reset since the jobs were parked.
+    pub fn has_stale_layout(&self) -> Result<bool, Error> {
+        Ok(self.backlog.is_loaded
+            && self.replica.has_parked_jobs()?
+            && self.current_layout()? != self.backlog.layout)
     }
 
     /// A hash of everything that decides a job's fields, its place, and whether the filter excludes it.
     pub(super) fn current_layout(&self) -> Result<u32, Error> {
-        let shift = self.read_state(|state| state.parking().shift())?;
-        let is_ahead = self.log_time_ahead(self.now()) > AHEAD_MAX_MS;
-        let table = self.table.lock();
+        let shift = self.read(|queue| queue.parking().shift())?;
+        let (is_ahead, table) = (self.replica.log_time_ahead(self.now) > AHEAD_MAX_MS, &self.table);
         let Settings { filter, priority_by, fair_by, .. } = table.settings();
         // Redundant, but part of the hash that stored jobs have.
         let has_priority = priority_by.is_some();
@@ -62,31 +53,6 @@ impl QueuePartition {
             format!("{by_key} {has_priority} {shift} {is_ahead}\0{priority_by}\0{fair_by}\0{filter}")
                 .as_bytes(),
         ) as u32)
-    }
-
-    /// Reads the records of the jobs that have another layout, which must be in log order, and updates their fields.
-    pub(super) async fn update_fields(&self, jobs: &mut [Stored]) -> Result<(), Error> {
-        let deriver = self.deriver();
-        let mut last: Option<(Arc<DecodedBatch>, Excluded)> = None;
-        for job in jobs.iter_mut().filter(|job| job.fields.layout != deriver.layout) {
-            if last.as_ref().is_none_or(|(batch, _)| batch.end <= job.offset) {
-                // The batch holds memory, for which the next read may wait.
-                last = None;
-                if let Some(batch) = self.batch_of(job.offset, job.has_copy).await? {
-                    let batches = [Arc::clone(&batch)];
-                    last = Some((
-                        batch,
-                        self.env.log.find_excluded(deriver.settings.clone(), job.offset, &batches).await?,
-                    ));
-                }
-            }
-            // The delivery finds that a record is gone.
-            let fresh = last.as_ref().and_then(|(batch, _)| deriver.fields(batch, job.offset));
-            job.fields =
-                fresh.unwrap_or(Fields { layout: deriver.layout, priority: 0, tenant: 0, ..job.fields });
-            job.is_excluded = last.as_ref().is_some_and(|(_, excluded)| excluded.contains(job.offset));
-        }
-        Ok(())
     }
 }
 

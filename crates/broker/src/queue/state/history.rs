@@ -1,20 +1,16 @@
 //! How recent deliveries ended. The replicated state keeps no delivery id of most settled records, so it refuses a repeated
 //! settlement and a late one alike. The leader's memory distinguishes them, until it is overwritten or the leader changes.
 
+use super::decisions::Name;
 use crate::queue::types::request::Outcome;
+use crate::queue::types::stack::TOO_MANY_RELEASES;
 use flotilla_machine::queue::{Cause, End, TRANSACTION_ABORTED};
-use flotilla_types::{LogIndex, Offset};
 use std::collections::VecDeque;
 
 pub(in crate::queue) use flotilla_machine::queue::LEASE_EXPIRED;
 
-/// The reason of a failed attempt that was a release.
-pub(in crate::queue) const TOO_MANY_RELEASES: &str = "released too often without a result";
-/// Deliveries in each list: twice the default `max_in_flight`.
+/// The most deliveries in each list: twice the default `max_in_flight`.
 const KEPT_MAX: usize = 4_000;
-
-/// A record, and the entry by which it was available.
-type Name = (Offset, LogIndex);
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queue) enum Ended {
@@ -31,10 +27,10 @@ pub(in crate::queue) struct History {
 
 impl History {
     /// Records a settlement that the partition has applied.
-    pub fn record(&mut self, name: Name, how: &End) {
+    pub fn record(&mut self, name: Name, how: &End, max: usize) {
         match requested_outcome(how) {
-            Some(outcome) => push(&mut self.settled, (name, outcome)),
-            None => push(&mut self.expired, name),
+            Some(outcome) => push(&mut self.settled, (name, outcome), max),
+            None => push(&mut self.expired, name, max),
         }
     }
 
@@ -60,8 +56,13 @@ pub(in crate::queue) fn requested_outcome(how: &End) -> Option<Outcome> {
     }
 }
 
-fn push<T>(list: &mut VecDeque<T>, item: T) {
-    if list.len() >= KEPT_MAX {
+fn push<T>(list: &mut VecDeque<T>, item: T, max: usize) {
+    let max = max.min(KEPT_MAX);
+    if list.len() > max {
+        list.drain(..list.len() - max);
+        list.shrink_to_fit();
+    }
+    if list.len() == max {
         list.pop_front();
     }
     list.push_back(item);
