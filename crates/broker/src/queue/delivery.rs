@@ -150,7 +150,7 @@ impl QueuePartition {
             }
             if dead < std::mem::replace(&mut before, dead) {
                 stored_at = now;
-                self.env.maintenance.notify_one();
+                self.maintenance.notify_one();
             }
             let left = DEAD_LETTER_STALL.saturating_sub(now.since(stored_at));
             if left.is_zero() || !matches!(tokio::time::timeout(left, progress.changed()).await, Ok(Ok(()))) {

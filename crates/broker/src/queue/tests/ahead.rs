@@ -28,7 +28,7 @@ async fn waiting(broker: &Broker, member: &str, credit: usize) -> JoinSet<Result
         }
     });
     let queue = broker.queues.local.current(first_shard(broker).id(), &group()).unwrap();
-    until("a waiting stream", async || queue.waiters.stream.lock().clone()).await;
+    until("a waiting stream", async || queue.lock().waiting.clone()).await;
     task
 }
 
