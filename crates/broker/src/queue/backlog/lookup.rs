@@ -70,7 +70,7 @@ impl QueuePartition {
             match standings.as_ref().map(|standings| &standings[index]) {
                 Ok(Standing::Dead(_)) => *result = Err(Refusal::Dead { offset }.into()),
                 Ok(Standing::Waiting(_) | Standing::Held(_)) => {
-                    *result = Err(Refusal::Stale { offset }.into())
+                    *result = Err(Refusal::Stale { offset }.into());
                 }
                 Ok(Standing::Settled(_) | Standing::Deleted) => {}
                 Err(error) => *result = Err(error.clone()),

@@ -71,7 +71,7 @@ impl QueuePartition {
                     }
                 }
                 Err(error) => {
-                    responses.into_iter().for_each(|response| _ = response.send(Err(error.clone())))
+                    responses.into_iter().for_each(|response| _ = response.send(Err(error.clone())));
                 }
             }
             if !self.lock().outbox.finish_batch() {

@@ -92,7 +92,7 @@ impl State {
         match position {
             Position::Unchanged | Position::Swept(_) => {}
             Position::Lines(starts) => {
-                starts.into_iter().for_each(|(class, at)| self.table.set_line_start(class, at))
+                starts.into_iter().for_each(|(class, at)| self.table.set_line_start(class, at));
             }
             Position::Counted(priority, starts) => self.table.set_lines(priority, starts),
             Position::Turn(priority, next) => self.table.set_turn(priority, next),

@@ -69,7 +69,7 @@ impl Deferred {
             (merged.end, merged.priorities) = (merged.end.max(part.end), merged.priorities | part.priorities);
             part = merged;
         }
-        part.keys.sort();
+        part.keys.sort_unstable();
         part.keys.dedup_by_key(|(key, _)| *key);
         part.keys.shrink_to_fit();
         self.0.insert(position, part);

@@ -60,7 +60,7 @@ struct Expected {
 }
 
 impl Expected {
-    const fn is_settled(&self) -> bool {
+    const fn is_settled(self) -> bool {
         !matches!(self.state, Waiting | Delayed | Retrying | Running)
     }
 

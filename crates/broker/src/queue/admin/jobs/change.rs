@@ -90,7 +90,7 @@ impl QueueManager {
             run.0 < run.1
         });
         queue.read_state(|state| {
-            parked.retain(|offset, job| !state.standing(*offset, Some(job)).is_settled())
+            parked.retain(|offset, job| !state.standing(*offset, Some(job)).is_settled());
         })?;
         queue.refuse_expiring(&expiring, searched, &parked, revoke_leases)?;
         let (dead, waiting): (Vec<Job>, Vec<Job>) =
