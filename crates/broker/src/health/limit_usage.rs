@@ -177,7 +177,11 @@ impl Core {
             (CHUNKS, partition.chunks().len(), PARTITION_MAX_CHUNKS),
             (QUEUE_GROUPS, queues().count(), queue::GROUPS_MAX),
             (QUEUE_RETRIES, highest(queue::Queue::returned_count), queue::RETURNED_MAX),
-            (QUEUE_DEAD_LETTERS, highest(queue::Queue::dead_count), queue::DEAD_MAX),
+            (
+                QUEUE_DEAD_LETTERS,
+                highest(|of| of.dead_count() + of.parking().totals().dead as usize),
+                queue::DEAD_MAX,
+            ),
         ]
     }
 

@@ -20,6 +20,8 @@ use std::sync::Arc;
 const COPY_RATIO: usize = 16;
 /// A smaller batch is cheap to load.
 const SMALL_BATCH_BYTES: usize = 16 << 10;
+/// With more keys than this, a batch leaves the cache between two jobs of one key.
+const CACHED_KEYS_MAX: u64 = 32;
 /// A page ends once it has decoded this many bytes, because deliveries wait for it. Each copy may need a whole batch.
 const PAGE_READ_BYTES: usize = 4 << 20;
 
@@ -64,6 +66,8 @@ impl QueuePartition {
         };
         let lacks_copy: Vec<bool> =
             self.read_state(|state| jobs.iter().map(|job| may_copy && !has_copy(state, job)).collect())?;
+        let keys =
+            self.table().key_count() as u64 + self.read_state(|queue| queue.parking().totals().ready)?;
         let mut last: Option<Arc<DecodedBatch>> = None;
         let (mut sources, mut bytes) = (Vec::with_capacity(jobs.len()), BTreeMap::<Company, usize>::new());
         for (job, lacks_copy) in jobs.iter().zip(lacks_copy) {
@@ -73,7 +77,7 @@ impl QueuePartition {
             let batch = last
                 .clone()
                 .filter(|batch| lacks_copy && batch.size_from(batch.base_offset) > SMALL_BATCH_BYTES);
-            let source = batch.map(|batch| (company(job, &batch), batch));
+            let source = batch.map(|batch| (company(job, &batch, keys), batch));
             if let Some((company, _)) = &source {
                 *bytes.entry(*company).or_default() += job.fields.size as usize + 1;
             }
@@ -149,9 +153,10 @@ impl QueuePartition {
     }
 }
 
-fn company(job: &Outgoing, batch: &DecodedBatch) -> Company {
+fn company(job: &Outgoing, batch: &DecodedBatch, keys: u64) -> Company {
     let (place, line) = match job.place {
         Place::Delayed(until) => (Place::Delayed(until / 1_000), job.fields.tenant),
+        Place::Blocked if keys > CACHED_KEYS_MAX => (Place::Blocked, job.offset.get()),
         Place::Blocked => (Place::Blocked, job.fields.key.unwrap_or(0)),
         place => (place, job.fields.tenant),
     };

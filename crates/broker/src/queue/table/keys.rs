@@ -13,6 +13,10 @@ impl Table {
         fields.key.filter(|_| self.policy.order_by_key)
     }
 
+    pub fn key_count(&self) -> usize {
+        self.keys.len()
+    }
+
     pub fn has_key(&self, key: u64) -> bool {
         self.keys.contains_key(&key)
     }

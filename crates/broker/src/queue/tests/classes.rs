@@ -244,6 +244,22 @@ async fn a_fair_group_loads_a_batch_only_a_few_times_even_if_the_cache_cannot_ho
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_group_with_many_keys_does_not_load_a_batch_for_each_job() {
+    const KEYS: usize = 200;
+    let read_bytes = flotilla_types::bytesize::ByteSize(2 << 20);
+    let node = Node::start(crate::Config { read_bytes, ..config() }).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
+    configure(&node.broker, backlogs::by_key()).await;
+    for key in 0..KEYS {
+        append(&node, &vec![keyed(&format!("{key:1000}")); 50]).await;
+    }
+    await_scan(&node.broker).await;
+    work(&node.broker, KEYS * 50, 1_000).await;
+    let loads = node.broker.metrics().fetch_loaded_bytes.get() as usize / (KEYS * 50 * 1000);
+    assert!(loads < 8, "{loads}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_first_stream_of_a_worker_waits_briefly_for_its_more_urgent_partition() {
     let node = ranked(&[job("1", "")]).await;
     backlogs::add_partition_with(&node, job("9", "")).await;
