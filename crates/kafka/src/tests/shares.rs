@@ -297,6 +297,16 @@ async fn a_release_waits_only_if_the_group_has_a_backoff() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn acknowledging_records_that_a_trim_has_deleted_is_no_error() {
+    let mut consumer = Consumer::from_start().await;
+    assert_eq!(consumer.fetch(&[]).await.1.len(), 5);
+    let (partition, before) = (flotilla_types::PartitionId(0), Some(flotilla_types::Offset(3)));
+    let trim = flotilla_broker::admin::Trim { topic: testing::create(TOPIC).name, partition, before };
+    assert!(consumer.node.broker.trim(&testing::context(), vec![trim]).await.unwrap().is_empty());
+    assert_eq!(consumer.fetch(&[(0, 4, &[ACCEPT, RELEASE, REJECT, ACCEPT, ACCEPT])]).await, (0, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_group_starts_at_the_end_and_shares_its_records_with_grpc_workers() {
     let mut consumer = Consumer::join(&[]).await;
     assert_eq!(consumer.fetch(&[]).await, (0, vec![]));
