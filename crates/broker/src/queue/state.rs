@@ -44,6 +44,8 @@ use std::time::Duration;
 
 /// A partition counts as polled for this long after a worker's request. It exceeds the interval of a waiting `Pull`.
 const POLLED_FOR: Duration = Duration::from_secs(10);
+/// A group keeps its window for this long after a request, because a worker that pulls may be busy with a job.
+const WINDOW_KEPT_FOR: Duration = Duration::from_secs(30);
 /// A smaller backward step of the clock is ignored. It only lengthens the current backoffs.
 const SET_BACK_MIN_MS: i64 = 10_000;
 /// The shortest wait for a deadline, even if it has already passed.
@@ -171,7 +173,7 @@ impl State {
 
     /// Reports the table's size to the node's budget.
     pub fn update_limits(&mut self) {
-        let has_workers = self.is_polled() || self.table.workers() > 0;
+        let has_workers = self.is_polled_within(WINDOW_KEPT_FOR) || self.table.workers() > 0;
         self.limits = self.share.update(has_workers, self.table.records(), self.table.deferred.bytes());
         self.table.set_window(self.limits.window);
     }
@@ -212,7 +214,11 @@ impl State {
 
     /// Whether a worker has requested records recently.
     pub fn is_polled(&self) -> bool {
-        self.polled_at.is_some_and(|at| self.monotonic.since(at) < POLLED_FOR)
+        self.is_polled_within(POLLED_FOR)
+    }
+
+    fn is_polled_within(&self, period: Duration) -> bool {
+        self.polled_at.is_some_and(|at| self.monotonic.since(at) < period)
     }
 
     /// The end of the group's pause, if it is paused.
@@ -231,7 +237,7 @@ impl State {
     pub fn is_idle(&self, period: Duration) -> bool {
         let settings = self.table.settings();
         self.empty == Some(self.replica.version())
-            && self.polled_at.is_some_and(|at| self.monotonic.since(at) < period)
+            && self.is_polled_within(period)
             && settings.canary.is_none()
             && settings.max_rate.is_none()
             && self.until_due().is_none_or(|wait| wait > WAIT_MIN)

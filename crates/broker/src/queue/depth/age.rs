@@ -23,7 +23,10 @@ impl QueueManager {
         aborted: &[Run],
     ) -> Option<Duration> {
         let (first, parked) = match served.filter(|queue| queue.lock().backlog.is_loaded) {
-            Some(queue) => (queue.first_unknown().ok()?, queue.first_parked_due().await.ok()?),
+            Some(queue) => {
+                let (first, of_dead) = queue.first_unknown().ok()?;
+                (first, queue.first_parked_due().await.ok()?.into_iter().chain(of_dead).min())
+            }
             // Only the rows have the due times of parked jobs.
             None => (
                 read_queue(shard, group, |queue| {
@@ -55,15 +58,18 @@ fn first_unkept(queue: &Queue) -> Offset {
 }
 
 impl QueuePartition {
-    /// The first open record whose fields the table lacks.
-    fn first_unknown(&self) -> Result<Offset, Error> {
+    /// The first open record whose fields are unknown, and the earliest due time of the dead residents before it.
+    fn first_unknown(&self) -> Result<(Offset, Option<TimestampMs>), Error> {
         let table = self.table();
         self.read_state(|state| {
-            let mut offset = state.next_open(Offset(0));
-            while table.fields(offset).is_some() || state.residents().contains_key(&offset) {
+            let (mut offset, mut due) = (state.next_open(Offset(0)), None);
+            loop {
+                if table.fields(offset).is_none() {
+                    let Some(job) = state.residents().get(&offset) else { return (offset, due) };
+                    due = due.into_iter().chain([job.fields.due()]).min();
+                }
                 offset = state.next_open(offset.next());
             }
-            offset
         })
     }
 

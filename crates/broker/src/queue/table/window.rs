@@ -74,7 +74,7 @@ impl Table {
             let Entry { state, since, fields, .. } = self.entries[&offset];
             let is_new =
                 matches!(state, State::Ready(_)) && since == LogIndex(0) && fields.expire_at.is_none();
-            if is_plain && is_new && only_logged(offset) {
+            if is_plain && is_new && self.ready_count() > self.window && only_logged(offset) {
                 self.remove(offset, now);
                 self.rescan(offset);
             } else {
