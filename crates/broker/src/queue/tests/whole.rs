@@ -163,7 +163,9 @@ async fn deleting_a_queue_keeps_the_topics_that_another_group_uses() {
                 let shared = Policy { dead_letter_topic: TopicName::new(LETTERS).ok(), ..Policy::default() };
                 create(&group(), "orders", shared).await;
                 assert_eq!(settle(broker, says(&take(broker, 1).await[0], Outcome::Reject)).await, None);
-                until("its dead letter", async || overview(broker, &context()).await.dead == 2).await;
+                until("its dead letter", async || letters(broker, "").await.unwrap().letters.len() == 1)
+                    .await;
+                assert_eq!(overview(broker, &context()).await.dead, 1, "it counts only its own");
                 broker.delete_queue_group(&context(), &group(), true).await.unwrap();
             }
             "consumer" => assert_eq!(make_consumer_group(broker).await, None),
