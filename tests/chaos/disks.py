@@ -253,7 +253,7 @@ def hung_stop(build: Build) -> None:
     with logged_run() as run:
         disks = SlowDisks(run, build)
         cluster = disks.cluster
-        topic = cluster.create_topic(len(NODES))
+        topic = cluster.create_topic(PARTITIONS)
         disks.set(Disk(syncs_hang=True), VICTIM)
         cluster.processes[VICTIM].terminate()
         assert wait_for("the exit", lambda: cluster.processes[VICTIM].poll() is not None) < 25
