@@ -34,10 +34,10 @@ impl Core {
         self.serving.as_ref().is_ok_and(|serving| serving.host.level() >= level)
     }
 
-    /// Makes a shard that this node leads apply the next proposals with the limits of the oldest supported level. A shard
+    /// Makes a shard that this node leads apply the next proposals with the rules of the cluster's level. A shard
     /// starts without a level. If this proposal fails, so do those.
     pub(crate) fn adopt_level(&self, shard: &Shard) {
-        let level = FeatureLevel::OLDEST;
+        let level = self.serving.as_ref().map_or(FeatureLevel::OLDEST, |serving| serving.host.level());
         if shard.read(flotilla_machine::Shard::level) < level {
             drop(shard.propose(Command::AdoptLevel(level), bytes::Bytes::new()));
         }

@@ -22,7 +22,7 @@ use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::Span;
-use flotilla_types::{Clock, FeatureLevel, Offset, PartitionId, TimestampMs, TopicId, TopicName};
+use flotilla_types::{Clock, Offset, PartitionId, TimestampMs, TopicId, TopicName};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -97,7 +97,7 @@ impl QueuePartition {
         let (delivery_lock, lines, is_over) = Default::default();
         let queue = Self { replica, place, env, state: Mutex::new(state), delivery_lock, lines, is_over };
         queue.lock().inherit_leases(skew, grace)?;
-        queue.adopt_level();
+        queue.env.core.adopt_level(&queue.shard);
         Ok(Arc::new(queue))
     }
 
@@ -121,13 +121,6 @@ impl QueuePartition {
     /// The cluster time.
     pub(super) fn now(&self) -> TimestampMs {
         self.env.clock.wall()
-    }
-
-    /// Lets the partition use the rules of this release, once all nodes have them.
-    pub(super) fn adopt_level(&self) {
-        if !self.has_level(FeatureLevel::V0_5) && self.env.core.has_level(FeatureLevel::V0_5) {
-            drop(self.shard.propose(Entry::AdoptLevel(FeatureLevel::V0_5), Bytes::new()));
-        }
     }
 
     /// Adds the attributes that identify a record of this group to a span.

@@ -48,7 +48,7 @@ impl QueueManager {
             let now = self.clock.monotonic();
             if measured.is_none_or(|at| now.since(at) >= MAINTENANCE_INTERVAL) {
                 for queue in self.local.all() {
-                    queue.adopt_level();
+                    self.adopt_level(&queue.shard);
                     let missed = queue.lock().missed();
                     if let Some(missed) = missed {
                         self.background.spawn(async move { queue.recover_missed(missed).await });
