@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 /// The size of one read from the log.
 const READ_BYTES: usize = 256 << 10;
+/// The least records that a read passes to a filter.
+const FILTERED_RECORDS: usize = 1_024;
 
 impl QueuePartition {
     /// Returns whether more of the range is left, or `None` if it cannot be read now.
@@ -44,13 +46,17 @@ impl QueuePartition {
         Ok(Some(end < to))
     }
 
-    /// The open records at the start of a range, and the offset at which the read has ended.
+    /// The open records at the start of a range, up to this many matching ones, and the offset at which the read has ended.
     async fn read_jobs(&self, (from, to): Run, records: usize) -> Result<(Vec<Found>, Offset), Error> {
         let (batches, end) = self.env.log.read_records(&self.shard, from, READ_BYTES).await?;
-        let (batches, end) = limited(batches, (from, end), records.min((to.get() - from.get()) as usize));
         let deriver = self.lock().deriver(self.place.partition);
+        // A filter may exclude most records, and each read then costs a commit.
+        let read = if deriver.settings.filter.is_some() { records.max(FILTERED_RECORDS) } else { records };
+        let (batches, end) = limited(batches, (from, end), read.min((to.get() - from.get()) as usize));
         let excluded = self.env.log.find_excluded(deriver.settings.clone(), from, &batches).await?;
-        let (jobs, undeliverable) = self.read_fields((from, end), &batches, &deriver, &excluded)?;
+        let (mut jobs, undeliverable) = self.read_fields((from, end), &batches, &deriver, &excluded)?;
+        let end = jobs.iter().filter(|job| !job.is_excluded).nth(records).map_or(end, |job| job.offset);
+        jobs.truncate(jobs.partition_point(|job| job.offset < end));
         drop(batches);
         // Once a position has passed them, they are not read again.
         self.skip_excluded(&excluded).await?;
