@@ -44,8 +44,8 @@ pub const PROBES: &[&str] = &[RESET, DEPOSED, REFUSED, UPGRADED];
 
 /// Every partition commits within this time after a fault starts or ends.
 const RECOVERY: Duration = Duration::from_secs(10);
-/// Longer than the balancer waits before it moves a leader.
-const STABLE: Duration = Duration::from_secs(5);
+/// Longer than the balancer waits before it moves a leader: a round whose reports time out, the delay, and two intervals.
+const STABLE: Duration = Duration::from_secs(8);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 const RANDOM_FAULTS: u32 = 5;
 
