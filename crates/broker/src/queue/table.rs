@@ -355,6 +355,9 @@ impl Table {
         } else {
             self.enter(offset, Some(fields), record);
             self.place(offset, now);
+            if self.entries[&offset].keeps_order() {
+                self.await_deferred(offset, &fields);
+            }
         }
         // The next record of its key is known already if it was parked, or if this one was reopened.
         let of_key = key.and_then(|key| self.keys.get(&key));
@@ -660,6 +663,11 @@ fn due_of(record: &Record) -> Option<TimestampMs> {
 impl Entry {
     const fn class(&self) -> Class {
         Class::of(&self.fields)
+    }
+
+    /// Whether it keeps its place in its tenant's log order.
+    const fn keeps_order(&self) -> bool {
+        self.returns == 0 && self.fields.deliver_at.is_none() && !self.is_replayed
     }
 
     /// A record is dead-lettered when it expires, even if its delay lasts longer.

@@ -8,8 +8,8 @@ use super::plan::{PAGE, Position};
 use super::reads::{FirstOfKeys, Found, in_cluster_time};
 use crate::queue::table::{Admission, Class, Outgoing};
 use crate::queue::types::error::Error;
-use flotilla_machine::queue::Record;
 use flotilla_machine::queue::parked::{Change, Fields, Index, Job, Key, Park, Parking, Place};
+use flotilla_machine::queue::{Queue, Record};
 use flotilla_types::{Offset, TimestampMs};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,7 +80,7 @@ impl State {
     /// Those of the jobs that may be delivered, and for each of their keys, the offset from which to read its rows.
     pub fn inspect(&self, jobs: &[Job]) -> Result<(Vec<Found>, BTreeMap<u64, Offset>), Error> {
         let found = self.read(|queue| {
-            let live = jobs.iter().filter(|job| queue.standing(job.offset, Some(job)).live().is_some());
+            let live = jobs.iter().filter(|job| live_row(queue, job).is_some());
             live.map(|job| stored(job.offset, job.fields, job.copy.is_some())).collect()
         })?;
         let keys = jobs.iter().filter_map(|job| self.table.key_of(&job.fields));
@@ -116,7 +116,7 @@ impl State {
         let (now, ahead) = (self.now, self.replica.log_time_ahead(self.now));
         let mut park = self.new_park(Vec::with_capacity(jobs.len()))?;
         let records: Vec<Option<Record>> =
-            self.read(|queue| jobs.iter().map(|job| queue.standing(job.offset, Some(job)).live()).collect())?;
+            self.read(|queue| jobs.iter().map(|job| live_row(queue, job)).collect())?;
         if let Position::Swept(end) = position {
             park.swept_to = Some(end);
         }
@@ -216,6 +216,11 @@ impl State {
         all.extend(found);
         self.table.with_parked_keys(&Vec::from_iter(all), self.now, |_| ());
     }
+}
+
+/// The record of a job that enters the table from its row. After a rewind, it enters from the log instead.
+fn live_row(queue: &Queue, job: &Job) -> Option<Record> {
+    queue.standing(job.offset, Some(job)).live().filter(|_| queue.parking().void_of(job.offset).is_none())
 }
 
 const fn stored(offset: Offset, fields: Fields, has_copy: bool) -> Found {

@@ -224,7 +224,8 @@ impl State {
         let may_read = !is_stuck && (has_time || fill.steps == 0);
         let due = table.deferred_times().find(|(due, _)| *due <= now).map(|(_, range)| range);
         if let Some(range) = due.filter(|_| may_read && !table.must_park()) {
-            return Ok((Some(self.read_deferred(range, Defer::All)), false));
+            let defer = if table.deferred.is_awaited(range) { Defer::Delayed } else { Defer::All };
+            return Ok((Some(self.read_deferred(range, defer)), false));
         }
         let (reads_ahead, behind) = (table.reads_ahead(), end.get().saturating_sub(table.cursor().get()));
         let is_burst =

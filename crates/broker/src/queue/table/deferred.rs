@@ -4,6 +4,7 @@
 //! that it does not need yet, and reads on. A range is read again when one of its jobs is needed, or to park them.
 //!
 //! A job never overtakes a deferred one with the same *order key*: its key under per-key order, or its tenant and priority.
+//! It is deferred too or, if it was parked earlier, withheld.
 
 use super::lines::Extent;
 use super::{Class, Table, WINDOW};
@@ -27,6 +28,8 @@ pub(in crate::queue) struct Part {
     end: Offset,
     /// When a worker needs one of them.
     due: Option<TimestampMs>,
+    /// Whether a job in the table is withheld until these are read.
+    is_awaited: bool,
     /// A bit for each priority with ready jobs.
     priorities: u16,
     /// Each order key, with the distance of its first job from `base`.
@@ -67,6 +70,7 @@ impl Deferred {
                 .extend(part.keys.iter().map(|(key, distance)| (*key, distance.saturating_add(shift))));
             merged.due = merged.due.into_iter().chain(part.due).min();
             (merged.end, merged.priorities) = (merged.end.max(part.end), merged.priorities | part.priorities);
+            merged.is_awaited |= part.is_awaited;
             part = merged;
         }
         part.keys.sort_unstable();
@@ -89,6 +93,10 @@ impl Deferred {
 
     pub fn ranges(&self) -> impl Iterator<Item = Run> {
         self.0.iter().map(Part::range)
+    }
+
+    pub fn is_awaited(&self, range: Run) -> bool {
+        self.0.iter().any(|part| part.is_awaited && part.range() == range)
     }
 
     /// The first range with ready jobs of at least this priority.
@@ -134,16 +142,27 @@ impl Table {
         if self.depends_on_keys() {
             return self.follows_deferred(offset, fields);
         }
+        let class = Class::of(fields);
+        let is_surplus =
+            || !self.has_share_for(offset, class) && self.later_of(class, offset).next().is_none();
         self.is_ranked()
             && fields.deliver_at.is_none_or(|at| at <= now)
-            && ((if_surplus && !self.has_share_for(offset, Class::of(fields)))
-                || self.follows_deferred(offset, fields))
+            && ((if_surplus && is_surplus()) || self.follows_deferred(offset, fields))
     }
 
     pub(super) fn follows_deferred(&self, offset: Offset, fields: &Fields) -> bool {
         let mut earlier = self.deferred.0.iter().take_while(|part| part.start < offset);
         self.order_key(fields)
             .is_some_and(|key| earlier.any(|part| part.find(key).is_some_and(|first| first < offset)))
+    }
+
+    /// Makes the ranges due for which a ranked job is withheld.
+    pub(super) fn await_deferred(&mut self, offset: Offset, fields: &Fields) {
+        let Some(key) = self.order_key(fields).filter(|_| !self.depends_on_keys()) else { return };
+        let earlier = self.deferred.0.iter_mut().take_while(|part| part.start < offset);
+        for part in earlier.filter(|part| part.find(key).is_some_and(|first| first < offset)) {
+            (part.due, part.is_awaited) = (Some(TimestampMs::MIN), true);
+        }
     }
 
     /// The times at which ranges are needed, unless workers have enough earlier jobs.

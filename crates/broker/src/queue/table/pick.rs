@@ -156,16 +156,20 @@ impl Table {
         side: Side,
         now: TimestampMs,
     ) -> impl Iterator<Item = (Offset, &Entry)> {
-        let offsets = self.ready(side, tenants).chain(self.overdue_for(side, now));
-        // A replayed record may have the key of a later one that is leased.
-        let may_overlap =
-            move |entry: &Entry| self.has_unknown_keys() && entry.since > LogIndex(0) && entry.returns == 0;
-        let is_early = move |offset, entry: &Entry| {
-            may_overlap(entry) || (self.policy.order_by_key && self.follows_deferred(offset, &entry.fields))
+        // A lower priority must not overtake a ranked job that waits for the scan.
+        let ready =
+            self.ready(side, tenants).take_while(|offset| !self.is_ranked() || *offset < self.unread_from);
+        let is_early = move |offset, entry: &Entry| match self.policy.order_by_key {
+            // A replayed record may have the key of a later one that is leased.
+            true if self.has_unknown_keys() && entry.since > LogIndex(0) && entry.returns == 0 => true,
+            true => self.follows_deferred(offset, &entry.fields),
+            false => {
+                !self.depends_on_keys() && entry.keeps_order() && self.follows_deferred(offset, &entry.fields)
+            }
         };
-        offsets.filter(|offset| self.is_scanned_to(*offset)).filter_map(move |offset| {
-            Some((offset, self.entries.get(&offset).filter(|entry| !is_early(offset, entry))?))
-        })
+        ready.chain(self.overdue_for(side, now)).filter(|offset| self.is_scanned_to(*offset)).filter_map(
+            move |offset| Some((offset, self.entries.get(&offset).filter(|entry| !is_early(offset, entry))?)),
+        )
     }
 
     /// Whether the table has the earlier records that could block one.

@@ -98,6 +98,13 @@ impl Table {
         }
     }
 
+    /// The ready records of a class after an offset, if the table is ranked.
+    pub(super) fn later_of(&self, class: Class, offset: Offset) -> impl Iterator<Item = Offset> {
+        self.lanes
+            .iter()
+            .flat_map(move |lane| lane.ranking.records(class).rev().take_while(move |later| *later > offset))
+    }
+
     /// Whether a ranked table would keep another ready record.
     pub(super) fn has_share_for(&self, offset: Offset, class: Class) -> bool {
         !self.follows_line(offset, class)
@@ -125,6 +132,15 @@ impl Table {
         };
         if !stays {
             self.send_out(offset);
+            // A new leader can have a tenant's later jobs before it reads the earlier ones.
+            if let Some(entry) =
+                self.entries.get(&offset).filter(|of| of.state == State::Surplus && of.keeps_order())
+            {
+                self.later_of(entry.class(), offset)
+                    .collect::<Vec<_>>()
+                    .into_iter()
+                    .for_each(|later| self.send_out(later));
+            }
         }
     }
 

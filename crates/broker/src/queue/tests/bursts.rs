@@ -100,3 +100,35 @@ async fn urgent_jobs_do_not_wait_until_the_others_are_parked() {
         assert!(others.into_iter().eq(0..BURST as u64), "{order:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn tenants_keep_their_order_under_a_new_leader() {
+    const JOBS: u64 = 2_000;
+    // The memory, the tenants, and whether the background task runs before the first worker of each leader.
+    for (memory_bytes, tenants, waits) in
+        [(64 << 10, 5, false), (64 << 10, 50, true), (1 << 20, 5, true), (1 << 20, 300, false)]
+    {
+        let mut config = config();
+        config.queues.memory_bytes = flotilla_types::bytesize::ByteSize(memory_bytes);
+        let node = Node::start(config).await;
+        node.topic("orders", 1, TopicSettings::default()).await;
+        configure(&node.broker, Policy::default()).await;
+        set(&node.broker, Setting::FairBy(Some(Selector::Key))).await;
+        append_all(
+            &node,
+            &(0..JOBS).map(|offset| keyed(&(offset % tenants).to_string())).collect::<Vec<_>>(),
+        )
+        .await;
+        let mut last = BTreeMap::new();
+        for count in [1, 30, 300, 3, 666, 1_000] {
+            if waits {
+                summary(&node.broker).await;
+            }
+            for offset in work(&node.broker, count, 100).await {
+                let before = last.insert(offset % tenants, offset);
+                assert!(before < Some(offset), "{memory_bytes}, {tenants}: {before:?} before {offset}");
+            }
+            super::late::change_leader(&node).await;
+        }
+    }
+}

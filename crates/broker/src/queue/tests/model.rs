@@ -376,6 +376,11 @@ async fn a_replayed_job_that_is_rescheduled_counts_as_delayed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_rewind_resets_the_due_time_of_a_parked_job() {
+    run_in_all_groups(&[Send, Receive, Acknowledge, Send, Postpone, Check, Rewind, Check, Receive]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn retention_passes_a_leased_job() {
     run_in_all_groups(&[Send, Receive, Pass, NewLeader, Check, Retry]).await;
 }

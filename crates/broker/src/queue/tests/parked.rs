@@ -23,6 +23,7 @@ enum Order {
 struct Model {
     key: u64,
     priority: u64,
+    tenant: u64,
     /// The producer's delivery time, and the end of the present delay.
     deliver_at: TimestampMs,
     due: TimestampMs,
@@ -74,9 +75,11 @@ impl History {
             let delay = self.random.below(4).saturating_sub(2) as i64 * 60_000;
             let deliver_at = if delay > 0 { self.node.clock.wall() + delay } else { 0 };
             let delayed = if delay > 0 { timed(DELIVER_AT_MS, deliver_at) } else { Vec::new() };
-            let tenant = self.random.below(20).to_string();
-            records.push([keyed(&key.to_string()), job(&priority.to_string(), &tenant), delayed].concat());
-            self.jobs.push(Model { key, priority, deliver_at, due: deliver_at, is_settled: false });
+            let tenant = self.random.below(20);
+            records.push(
+                [keyed(&key.to_string()), job(&priority.to_string(), &tenant.to_string()), delayed].concat(),
+            );
+            self.jobs.push(Model { key, priority, tenant, deliver_at, due: deliver_at, is_settled: false });
         }
         append(&self.node, &records).await;
     }
@@ -115,7 +118,17 @@ impl History {
             let best = available.iter().map(|offset| self.jobs[*offset].priority).max();
             match self.order {
                 Order::Log => assert_eq!(offset, available[0], "{}", self.case),
-                Order::Ranked => assert_eq!(Some(self.jobs[offset].priority), best, "{}", self.case),
+                Order::Ranked => {
+                    let job = self.jobs[offset];
+                    assert_eq!(Some(job.priority), best, "{}", self.case);
+                    let class = |of: &Model| (of.tenant, of.priority, of.due);
+                    let first = available.iter().find(|other| class(&self.jobs[**other]) == class(&job));
+                    assert!(
+                        job.due != 0 || first == Some(&offset),
+                        "{}: {offset} before {first:?}",
+                        self.case
+                    );
+                }
                 Order::Key => {}
             }
             self.held.push(delivery);
