@@ -334,7 +334,7 @@ async fn a_defined_group_keeps_its_leases_and_parks_its_waiting_jobs() {
 
     let taken = pull(broker, HOUR).await.unwrap();
     assert_eq!(taken.iter().map(|job| (job.offset, job.acquire_count)).collect::<Vec<_>>(), [(Offset(2), 1)]);
-    assert_eq!(shard.read(flotilla_machine::Shard::level), FeatureLevel::OLDEST);
+    assert_eq!(shard.read(flotilla_machine::Shard::level), FeatureLevel::V0_5);
     let parked = || read_queue(&shard, &group(), |queue| queue.parking().totals().delayed);
     until("the parked jobs", async || parked() == Some(DELAYED as u64 + 1)).await;
     let late = store(&shard, vec![settle(0, vec![end(0, End::Acknowledged)])]).await;
