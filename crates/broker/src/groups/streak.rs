@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 /// Older results do not count.
 const WINDOW_MS: i64 = 3_600_000;
 
+const fn is_recent(time: TimestampMs, now: TimestampMs) -> bool {
+    time > 0 && now - time < WINDOW_MS
+}
+
 /// Of one partition, or of several. A time of 0 means never.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Streak {
@@ -34,10 +38,14 @@ impl Streak {
         self.latest[0]
     }
 
+    /// Whether the last attempt has failed, within the last hour.
+    pub(crate) fn has_failed(&self, now: TimestampMs) -> bool {
+        is_recent(self.failed_at(), now)
+    }
+
     /// Whether the last three attempts have failed, or all attempts of the last hour.
     pub fn is_failing(&self, now: TimestampMs) -> bool {
-        let is_recent = |time: TimestampMs| time > 0 && now - time < WINDOW_MS;
-        is_recent(self.failed_at()) && (self.failures >= FAILURES as u64 || !is_recent(self.succeeded_at))
+        self.has_failed(now) && (self.failures >= FAILURES as u64 || !is_recent(self.succeeded_at, now))
     }
 
     /// Combines two partitions.

@@ -162,9 +162,8 @@ impl Monitor {
             {
                 let (jobs, depth) = self.queues.jobs_here(&shard, group).await;
                 let status = self.queues.status_here(&shard, group, &depth);
-                let has_failed = status.streak.is_failing(now);
-                // The results below have a later time, if this node has any.
-                let last_error = has_failed.then(|| (0, self.queues.last_error_here(&shard, group)));
+                let last_error = (status.streak.has_failed(now))
+                    .then(|| (status.streak.failed_at(), self.queues.last_error_here(&shard, group)));
                 let oldest_age = depth.oldest_age;
                 part.add(Part { partitions: 1, status, jobs, oldest_age, last_error, ..Part::default() });
             }
@@ -172,7 +171,7 @@ impl Monitor {
                 let results = results.lock();
                 results.steps(request.first).for_each(|(_, step)| part.recent.add(step));
                 let last = results.errors().map(|(last, _)| last).max_by_key(|last| last.at);
-                part.last_error = last.map(|last| (last.at, last.error.clone())).or(part.last_error);
+                part.last_error = last.map(|last| (last.at, last.error.clone())).max(part.last_error);
             }
             if part != Part::default() {
                 report.queues.push((index, part));

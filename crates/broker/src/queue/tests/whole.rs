@@ -228,9 +228,11 @@ async fn a_new_leader_infers_the_state_and_a_new_queue_inherits_nothing() {
         sleep(Duration::from_secs(60)).await;
         for served in broker.queues.local.all() {
             broker.queues.forget_queue(&served).await;
+            broker.queues.local.results.remove(&group(), served.place.topic_id);
         }
         let queue = overview(broker, &context()).await;
         assert_eq!(queue.status.is_failing(broker.cluster_time()), is_failing, "{outcomes:?}");
+        assert_eq!(queue.last_error, if outcomes.last() == Some(&Acknowledge) { "" } else { ERROR });
 
         broker.delete_queue(&context(), &group(), true, false).await.unwrap();
         configure(broker, Policy::default()).await;
