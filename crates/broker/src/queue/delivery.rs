@@ -12,7 +12,7 @@ pub(crate) mod priorities;
 pub(crate) mod pull;
 pub(super) mod receive;
 pub(crate) mod settle;
-pub(super) mod silence;
+mod silence;
 pub(crate) mod stage;
 pub(crate) mod throttle;
 mod transactional;

@@ -6,6 +6,7 @@ pub(super) mod edit;
 mod lifecycle;
 pub(crate) mod message_ids;
 pub(crate) mod policy;
+mod probes;
 pub(super) mod pull_lines;
 pub(crate) mod read;
 pub(crate) mod recent_pulls;
@@ -15,7 +16,6 @@ pub(super) mod routing;
 pub(super) mod suspensions;
 pub(crate) mod sync;
 
-use super::delivery::silence::Probes;
 use super::log::LogReader;
 use super::partition::counters::Counters;
 use super::partition::{QueuePartition, TopicPartition, refused};
@@ -88,7 +88,7 @@ pub(crate) struct Local {
     sync_locks: [Arc<tokio::sync::Mutex<()>>; 32],
     /// When each node last failed to report its priorities.
     pub(super) slow_nodes: Mutex<BTreeMap<NodeId, Monotonic>>,
-    pub(super) probes: Probes,
+    pub(super) probes: probes::Probes,
     pub(super) budget: Arc<Budget>,
     /// When the tenants of each group were last found to wait in equally many partitions.
     pub(super) even_groups: Mutex<BTreeMap<GroupId, Monotonic>>,

@@ -25,7 +25,7 @@ pub(super) mod plan;
 pub(super) mod positions;
 mod pullers;
 pub(super) mod reads;
-pub(super) mod relocation;
+mod relocation;
 mod replica;
 pub(super) mod results;
 

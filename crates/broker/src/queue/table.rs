@@ -9,6 +9,7 @@
 
 mod breakers;
 mod deferred;
+mod deferring;
 mod isolation;
 mod keys;
 mod leases;

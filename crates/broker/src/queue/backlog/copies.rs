@@ -5,7 +5,7 @@ use super::records::encode_copy;
 use crate::core::disk::DiskState;
 use crate::queue::partition::QueuePartition;
 use crate::queue::state::plan::{PAGE, Query};
-use crate::queue::state::relocation::Relocation;
+use crate::queue::state::positions::Relocation;
 use crate::queue::table::{Admission, Outgoing};
 use crate::queue::types::batch::DecodedBatch;
 use crate::queue::types::error::Error;

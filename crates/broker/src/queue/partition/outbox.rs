@@ -3,11 +3,11 @@
 use super::QueuePartition;
 use crate::forward::RequestError;
 use crate::queue::state::State;
-use crate::queue::state::decisions::Name;
 use crate::queue::state::outbox::{BATCH_MAX, SettleResult};
 use crate::queue::table::Holder;
 use crate::queue::types::error::Error;
 use crate::queue::types::request::ReleaseUnsent;
+use crate::queue::types::run::Name;
 use flotilla_machine::queue::Settlement;
 use flotilla_types::TimestampMs;
 use std::sync::Arc;

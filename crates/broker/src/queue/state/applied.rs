@@ -1,10 +1,10 @@
 //! Follows the settlements that the partition has applied.
 
-use super::decisions::Name;
 use super::outcomes::SideStats;
 use super::results::FailedAttempt;
 use super::{State, reads::in_cluster_time};
 use crate::queue::types::request::Side;
+use crate::queue::types::run::Name;
 use flotilla_machine::queue::{End, Record, Refusal, Settled, Settlement, is_crash};
 use flotilla_types::{Offset, PartitionId, TimestampMs};
 

@@ -7,6 +7,7 @@ use crate::queue::table::Holder;
 use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
 use crate::queue::types::request::{Outcome, Settlement as Reported};
+use crate::queue::types::run::Name;
 use crate::queue::types::stack::TOO_MANY_RELEASES;
 use flotilla_machine::queue::{
     CONSUMER_RELEASED, Cause, DELAY_MAX_MS, End, Fate, LEASE_EXPIRED, Refusal, Settlement, Staged, is_crash,
@@ -23,9 +24,6 @@ pub(in crate::queue) const RELEASES_MAX: u32 = 20;
 const EXPIRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The maximum number of leases that one round expires per group and partition.
 const EXPIRY_BATCH_MAX: usize = 1_000;
-
-/// A record, and the entry by which it was available.
-pub(in crate::queue) type Name = (Offset, LogIndex);
 
 /// A settlement that makes a record available again without counting a failed attempt.
 pub(crate) fn released((offset, since): (Offset, LogIndex)) -> Settlement {

@@ -1,8 +1,8 @@
 //! How recent deliveries ended. The replicated state keeps no delivery id of most settled records, so it refuses a repeated
 //! settlement and a late one alike. The leader's memory distinguishes them, until it is overwritten or the leader changes.
 
-use super::decisions::Name;
 use crate::queue::types::request::Outcome;
+use crate::queue::types::run::Name;
 use crate::queue::types::stack::TOO_MANY_RELEASES;
 use flotilla_machine::queue::{Cause, End, TRANSACTION_ABORTED};
 use std::collections::VecDeque;

@@ -3,9 +3,7 @@
 //! Permits are granted only when they are due and only for ready records, so an idle partition holds none. Partitions
 //! that have to wait are served in the order of their first request.
 
-use super::State;
 use crate::queue::types::request::Side;
-use flotilla_machine::queue::Settlement;
 use flotilla_types::{Monotonic, Rate, ShardId};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -102,6 +100,19 @@ impl Permits {
         self.unused = self.unused.saturating_sub(records);
     }
 
+    /// Takes back the permit of a delivery of this age, if it would still be valid.
+    pub fn refund(&mut self, age: Duration, now: Monotonic) {
+        if age < TOLERANCE {
+            self.unused = self.available(now) + 1;
+            (self.expires, self.retry_at) = (now.plus(TOLERANCE), None);
+        }
+    }
+
+    /// Whether the rate limit has delayed a delivery recently.
+    pub fn is_limiting(&self, now: Monotonic) -> bool {
+        self.retry_at.is_some_and(|at| now < at.plus(2 * RETRY_MAX))
+    }
+
     /// Applies the result of a request. A failure stops deliveries, so that the limit is never exceeded.
     pub fn update(&mut self, result: Result<Grant, String>, now: Monotonic) {
         match result {
@@ -120,30 +131,5 @@ impl Permits {
         let at = self.retry_at.filter(|_| !self.is_woken)?;
         self.is_woken = at <= now;
         Some(at)
-    }
-}
-
-impl State {
-    /// Called for releases of unprocessed jobs. A worker that has just become full returns the jobs that crossed the withdrawal
-    /// of its credit, and those must not use up the rate.
-    pub fn refund_permits<'a>(&mut self, releases: impl IntoIterator<Item = &'a Settlement>) {
-        for release in releases.into_iter().take_while(|_| self.table.settings().max_rate.is_some()) {
-            if let Settlement::End { offset, since, .. } = release
-                && let Some((lease, _)) = self.table.lease(*offset).filter(|(_, of)| of == since)
-                && let Some(options) = self.table.stream_options(lease.holder).filter(|of| of.credit_limits)
-                && u128::from(self.now.abs_diff(lease.delivered_at)) < TOLERANCE.as_millis()
-            {
-                let (permits, now) = (&mut self.permits[options.side as usize], self.monotonic);
-                permits.unused = permits.available(now) + 1;
-                (permits.expires, permits.retry_at) = (now.plus(TOLERANCE), None);
-            }
-        }
-    }
-
-    /// Whether the rate limit has delayed a delivery recently, and the error if no permits could be requested.
-    pub fn throttling(&self) -> (bool, Option<String>) {
-        let is_limiting =
-            |of: &&Permits| of.retry_at.is_some_and(|at| self.monotonic < at.plus(2 * RETRY_MAX));
-        self.permits.iter().find(is_limiting).map_or((false, None), |permits| (true, permits.error.clone()))
     }
 }

@@ -3,12 +3,12 @@
 //! A backlog in which nothing is due needs no step, so idle shards stay quiescent.
 
 use super::State;
-use super::decisions::{Name, dead};
-use super::relocation::Relocation;
+use super::decisions::dead;
+use super::positions::Relocation;
 use crate::queue::table::{Admission, Class, LineRead, Source, WINDOW};
 use crate::queue::types::error::Error;
 use crate::queue::types::request::Side;
-use crate::queue::types::run::Run;
+use crate::queue::types::run::{Name, Run};
 use flotilla_machine::queue::parked::{Change, Fields, Index, Key, Park, Place, Void};
 use flotilla_machine::queue::{Cause, Queue, Settlement};
 use flotilla_types::{FeatureLevel, Monotonic, Offset, TimestampMs};

@@ -1,6 +1,5 @@
 //! The leader's positions in a group's backlog. They change only under the delivery lock, and a new leader starts without any.
 
-use super::relocation::Relocation;
 use crate::queue::types::error::Error;
 use crate::queue::types::run::Run;
 use flotilla_machine::queue::parked::{Index, Key, Park};
@@ -42,6 +41,17 @@ pub(in crate::queue) struct Backlog {
     pub relocation: Option<Relocation>,
     /// After a record could not be copied, no copying starts before this time.
     pub copy_after: Monotonic,
+}
+
+/// A pass that writes the rows of the jobs below an offset again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::queue) struct Relocation {
+    /// The part that is left.
+    pub range: Run,
+    /// The checkpoint to which the log can be purged afterwards. Without one, jobs that have a copy are left alone.
+    pub checkpoint: Option<LogIndex>,
+    /// Whether it copies all records.
+    pub copies: bool,
 }
 
 /// A command whose result the table does not reflect yet. Any caller can await it, so its proposer may be cancelled.

@@ -6,12 +6,13 @@
 
 use super::State;
 use super::plan::{Conditions, Step};
+use super::positions::Relocation;
 use crate::queue::types::error::Error;
 use crate::queue::types::run::Run;
 use flotilla_machine::partitions::Partition;
 use flotilla_machine::queue::Queue;
 use flotilla_machine::queue::parked::{Change, Job, Park};
-use flotilla_types::{LogIndex, Offset};
+use flotilla_types::Offset;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -21,17 +22,6 @@ const GAIN_MIN_BYTES: u64 = 512 << 10;
 const ROW_BYTES: u64 = 200;
 /// The backoff after a pass that could not copy every record.
 const COPY_BACKOFF: Duration = Duration::from_secs(600);
-
-/// A pass that writes the rows of the jobs below an offset again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::queue) struct Relocation {
-    /// The part that is left.
-    pub range: Run,
-    /// The checkpoint to which the log can be purged afterwards. Without one, jobs that have a copy are left alone.
-    pub checkpoint: Option<LogIndex>,
-    /// Whether it copies all records.
-    pub copies: bool,
-}
 
 impl State {
     /// The next step of the pass in progress, or of one that is worth starting.

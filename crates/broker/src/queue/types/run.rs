@@ -1,6 +1,9 @@
-//! Ranges of offsets.
+//! Positions of records, and ranges of them.
 
-use flotilla_types::Offset;
+use flotilla_types::{LogIndex, Offset};
+
+/// A record, and the entry by which it was available.
+pub(in crate::queue) type Name = (Offset, LogIndex);
 
 /// The first offset, and the offset after the last one.
 pub(in crate::queue) type Run = (Offset, Offset);
