@@ -194,7 +194,7 @@ impl ShareSession {
             if let Some(state) = self.partitions.get_mut(&partition).filter(|_| !is_held) {
                 state.delivered.remove(&offset);
             }
-            // As in Kafka, it is no error if a trim has deleted the record.
+            // As in Kafka, the request succeeds if a trim has deleted the record.
             let queue = self.partitions.get(&partition).and_then(|state| state.queue.as_ref());
             let is_trimmed = queue.is_some_and(|queue| offset < queue.shard.progress().log_start);
             if let Some(failure) =

@@ -176,6 +176,26 @@ impl State {
         }
         Ok(())
     }
+
+    /// Called for releases of unprocessed jobs. A worker that has just become full returns the jobs that crossed the withdrawal
+    /// of its credit, and those must not use up the rate.
+    pub fn refund_permits<'a>(&mut self, releases: impl IntoIterator<Item = &'a Settlement>) {
+        for release in releases.into_iter().take_while(|_| self.table.settings().max_rate.is_some()) {
+            if let Settlement::End { offset, since, .. } = release
+                && let Some((lease, _)) = self.table.lease(*offset).filter(|(_, of)| of == since)
+                && let Some(options) = self.table.stream_options(lease.holder).filter(|of| of.credit_limits)
+            {
+                let age = Duration::from_millis(self.now.abs_diff(lease.delivered_at));
+                self.permits[options.side as usize].refund(age, self.monotonic);
+            }
+        }
+    }
+
+    /// Whether the rate limit has delayed a delivery recently, and the error if no permits could be requested.
+    pub fn throttling(&self) -> (bool, Option<String>) {
+        let limiting = self.permits.iter().find(|permits| permits.is_limiting(self.monotonic));
+        limiting.map_or((false, None), |permits| (true, permits.error.clone()))
+    }
 }
 
 pub(in crate::queue) fn is_cancelled(queue: &Queue, offset: Offset) -> bool {
@@ -196,25 +216,5 @@ pub(in crate::queue) fn checked_lease(
     match lease {
         Some(lease) if !range.contains(&lease) => Err(Error::invalid(field, lease, "100 ms to 12 h")),
         lease => Ok(lease),
-    }
-
-    /// Called for releases of unprocessed jobs. A worker that has just become full returns the jobs that crossed the withdrawal
-    /// of its credit, and those must not use up the rate.
-    pub fn refund_permits<'a>(&mut self, releases: impl IntoIterator<Item = &'a Settlement>) {
-        for release in releases.into_iter().take_while(|_| self.table.settings().max_rate.is_some()) {
-            if let Settlement::End { offset, since, .. } = release
-                && let Some((lease, _)) = self.table.lease(*offset).filter(|(_, of)| of == since)
-                && let Some(options) = self.table.stream_options(lease.holder).filter(|of| of.credit_limits)
-            {
-                let age = Duration::from_millis(self.now.abs_diff(lease.delivered_at));
-                self.permits[options.side as usize].refund(age, self.monotonic);
-            }
-        }
-    }
-
-    /// Whether the rate limit has delayed a delivery recently, and the error if no permits could be requested.
-    pub fn throttling(&self) -> (bool, Option<String>) {
-        let limiting = self.permits.iter().find(|permits| permits.is_limiting(self.monotonic));
-        limiting.map_or((false, None), |permits| (true, permits.error.clone()))
     }
 }
