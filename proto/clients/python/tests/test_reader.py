@@ -1,6 +1,7 @@
 """The fields of a record, and the positions of a reader."""
 
 import pickle
+import threading
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -9,6 +10,7 @@ from apis import Api, collect, done, each_api
 from scratch import Scratch
 
 import flotilla_client as fc
+from flotilla_client import _runtime
 
 
 @each_api
@@ -59,8 +61,11 @@ def test_a_reader_starts_and_seeks_at_each_kind_of_position(topic: Scratch, api:
 
 
 def test_a_position_outside_the_log_follows_the_policy(
-    client: fc.Client, topic: Scratch, caplog: pytest.LogCaptureFixture
+    client: fc.Client, topic: Scratch, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # The warning precedes the record, even if the library's thread is late.
+    drain, caller = _runtime.dispatcher().drain, threading.current_thread()
+    monkeypatch.setattr(_runtime.dispatcher(), "drain", lambda: threading.current_thread() is caller and drain())
     topic.send("a")
     reader = client.reader(topic.name, start=9)
     for _ in range(2):

@@ -30,8 +30,8 @@ class Poller(Resource):
 
     async def poll(self, timeout: float | None, max_records: int) -> list[Record]:
         """Never waits after it has taken records, so a cancellation loses none. After a signal, it puts them back."""
-        mode, deadline = self.session.mode, deadline_in(timeout)
-        await mode.checkpoint()
+        deadline = deadline_in(timeout)
+        await self.session.mode.checkpoint()
         if not self._is_open:
             await self.call("open")
             self._is_open = True
@@ -39,7 +39,7 @@ class Poller(Resource):
             self.check()
             arguments = {"max_records": max_records, "id": next(_POLL_IDS)}
             try:
-                polled = await mode.wait(self.handle.call("poll", arguments), deadline)
+                polled = await self.result(self.handle.call("poll", arguments), deadline)
                 if isinstance(polled, list):
                     return polled
             except BaseException as error:
@@ -144,10 +144,9 @@ class ReceiverCore(Resource):
 
     async def receive(self, timeout: float | None, max_jobs: int) -> list[Job]:
         self.check()
-        mode = self.session.mode
-        await mode.wait(self.handle.call("open"))
+        await self.result(self.handle.call("open"))
         deadline = deadline_in(None if timeout is None else max(timeout, _RECEIVE_WAIT_MIN))
         try:
-            return await mode.wait(self.handle.call("receive", {"max_jobs": max_jobs}), deadline)
+            return await self.result(self.handle.call("receive", {"max_jobs": max_jobs}), deadline)
         except TimeoutError:
             return []

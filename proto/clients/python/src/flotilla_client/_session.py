@@ -76,8 +76,12 @@ class Resource:
         """Calls a native method, even during `close`."""
         if traceparent := _tracing.traceparent():
             arguments = {**(arguments or {}), "traceparent": traceparent}
+        return await self.result(self.handle.call(method, arguments), deadline)
+
+    async def result(self, call: Any, deadline: float = math.inf) -> Any:
+        """Waits for a native call, and logs its warnings before it returns or raises."""
         try:
-            return await self.session.mode.wait(self.handle.call(method, arguments), deadline)
+            return await self.session.mode.wait(call, deadline)
         finally:
             _runtime.dispatcher().drain()
 
