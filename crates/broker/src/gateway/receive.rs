@@ -226,8 +226,7 @@ impl Gateway {
             Event::Empty => EventDto::Empty,
             Event::Idle(is_idle) => EventDto::Idle(is_idle),
             Event::Group { created, policy, settings } => {
-                let mut policy = PolicyDto::from(&policy);
-                policy.settings = settings.entries();
+                let policy = PolicyDto { policy, paused_until: None, settings: settings.entries() };
                 EventDto::Group { created, policy }
             }
         }))
@@ -306,7 +305,7 @@ impl RemoteStream {
                 Some(EventDto::Cancelled(ids)) => Event::Cancelled(ids.into_iter().map(|id| id.0).collect()),
                 Some(EventDto::Empty) => Event::Empty,
                 Some(EventDto::Group { created, policy }) => {
-                    Event::Group { created, settings: policy.settings(), policy: policy.into() }
+                    Event::Group { created, settings: policy.settings(), policy: policy.policy }
                 }
             });
         }

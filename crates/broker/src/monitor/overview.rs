@@ -163,7 +163,7 @@ impl Monitor {
                 let (jobs, depth) = self.queues.jobs_here(&shard, group).await;
                 let status = self.queues.status_here(&shard, group, &depth);
                 let last_error = (status.streak.has_failed(now))
-                    .then(|| (status.streak.failed_at(), self.queues.last_error_here(&shard, group)));
+                    .then(|| (status.streak.failed_at(), self.queues.attempts_here(&shard, group).1));
                 let oldest_age = depth.oldest_age;
                 part.add(Part { partitions: 1, status, jobs, oldest_age, last_error, ..Part::default() });
             }

@@ -143,7 +143,7 @@ impl QueuePartition {
             Step::Relocate(pass) => Progress::more_if(self.relocate(pass).await?),
             Step::LimitFates(max) => {
                 let command = Command::LimitFates { group: self.group.clone(), max, now: self.now() };
-                configure(&self.env.core, &self.shard, command).await?;
+                configure(&self.core, &self.shard, command).await?;
                 Progress::Done
             }
         };
@@ -152,11 +152,11 @@ impl QueuePartition {
     }
 
     fn is_disk_full(&self) -> bool {
-        self.env.core.disk.state() == DiskState::Full
+        self.core.disk.state() == DiskState::Full
     }
 
     fn conditions(&self) -> Conditions {
-        let (core, routes) = (&self.env.core, self.env.core.routes());
+        let (core, routes) = (&self.core, self.core.routes());
         let topic = routes.topics.get(&self.place.topic);
         let settings = topic.map(|topic| core.partition_limits(topic, &self.shard).settings);
         let expired_to = core.expired.lock().get(&self.id()).copied();

@@ -20,7 +20,7 @@ mod transactional;
 use super::QueueManager;
 use super::partition::QueuePartition;
 use super::state::decisions::dead;
-use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
+use super::table::{Acquire, Assignment, PROBE_WINDOW};
 use super::types::batch::{DecodedBatch, LogRecord};
 use super::types::error::Error;
 use super::types::request::{Delivery, Side, StreamOptions};
@@ -31,7 +31,6 @@ use flotilla_types::trace::correlation_of;
 use flotilla_types::{LogIndex, Offset, TimestampMs};
 use futures::future::{BoxFuture, FutureExt};
 use offer::{Offer, Sampled};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,23 +44,15 @@ const DEAD_LETTER_STALL: Duration = Duration::from_secs(2);
 /// A worker's request for records of one partition.
 #[derive(Clone, Debug)]
 pub(super) struct AcquireRequest {
-    pub holder: Holder,
-    pub records: usize,
+    pub acquire: Acquire,
     /// The size limit of the response.
     pub bytes: usize,
     /// Whether the first record is delivered even if it exceeds `bytes`.
     pub allow_oversized: bool,
-    /// The worker holds no other record.
-    pub is_idle: bool,
     /// The number of the worker's stream, which repeats the request automatically. `None` for a single pull.
     pub stream: Option<u64>,
     /// The lease duration. Defaults to that of the group's policy.
     pub lease: Option<Duration>,
-    /// See [`Acquire::min_priority`].
-    pub min_priority: u8,
-    /// See [`Acquire::left_out`].
-    pub left_out: BTreeSet<u64>,
-    pub options: StreamOptions,
 }
 
 impl QueueManager {
@@ -79,23 +70,22 @@ impl QueueManager {
         queue: &Arc<QueuePartition>,
         request: &AcquireRequest,
     ) -> Result<Offer, Error> {
-        let is_replaced = |number| !queue.table().is_latest(request.holder, number);
-        if request.stream.is_some_and(is_replaced) {
+        let Acquire { holder, records, options: StreamOptions { side, probe, .. }, .. } = request.acquire;
+        if request.stream.is_some_and(|number| !queue.table().is_latest(holder, number)) {
             return Err(Error::Replaced);
         }
-        let side = request.options.side;
         if !queue.lock().admit_poll(side) || queue.is_read_only() {
             return Ok(Offer::new(queue, &[], (0, 0)));
         }
-        queue.await_dead_letters(request.records).await?;
-        let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
-        let version = queue.fill((side, wanted)).await?;
-        let records = self.permitted(queue, request).await;
-        let now = queue.now();
-        let (acquire, expires) = queue.acquire(&AcquireRequest { records, ..request.clone() });
-        let picked = queue.table().pick(&acquire, now);
+        queue.await_dead_letters(records).await?;
+        let version = queue.fill((side, if probe.is_some() { PROBE_WINDOW } else { records })).await?;
+        let acquire =
+            Acquire { records: self.permitted(queue, &request.acquire).await, ..request.acquire.clone() };
+        let (now, lease) = (queue.now(), request.lease.unwrap_or_else(|| queue.lock().lease_duration()));
+        let expires = now.saturating_add_unsigned(lease.as_millis() as u64);
+        let picked = queue.table().pick(&acquire, self.clock.monotonic().plus(lease), now);
         if !picked.records.is_empty() {
-            queue.wake_for(acquire.lease_until.since(self.clock.monotonic()));
+            queue.wake_for(lease);
         }
         let mut offer = Offer::new(queue, &picked.records, (now, expires));
         queue.dead_letter_expired(picked.expired).await?;
@@ -111,20 +101,18 @@ impl QueueManager {
         Ok(offer)
     }
 
-    /// Whether a worker would get a record now.
-    pub(super) async fn has_records(&self, queue: &Arc<QueuePartition>, side: Side) -> Result<bool, Error> {
-        self.has_ready(queue, side, || queue.lock().admit_poll(side)).await
-    }
-
-    /// Like `has_records`, if `is_admitted` replaces the check of the pause and the rate limit.
-    async fn has_ready(
+    /// Whether a worker would get a record now. With `ignores_rate`, it may have to wait for a permit.
+    async fn has_records(
         &self,
-        queue: &Arc<QueuePartition>,
+        queue: &QueuePartition,
         side: Side,
-        is_admitted: impl FnOnce() -> bool + Send,
+        ignores_rate: bool,
     ) -> Result<bool, Error> {
         let check = async {
-            if !is_admitted() || queue.is_read_only() {
+            let is_admitted = queue.lock().admit_poll(side);
+            if !(is_admitted || (ignores_rate && queue.lock().paused_until().is_none()))
+                || queue.is_read_only()
+            {
                 return Ok(false);
             }
             let version = queue.fill((side, 1)).await?;
@@ -141,10 +129,10 @@ impl QueuePartition {
     /// slow down to the rate at which these are stored. An unavailable dead-letter topic does not stop the delivery.
     async fn await_dead_letters(&self, wanted: usize) -> Result<(), Error> {
         let mut progress = self.shard.watch_progress();
-        let (mut before, mut stored_at) = (usize::MAX, self.env.clock.monotonic());
+        let (mut before, mut stored_at) = (usize::MAX, self.core.clock.monotonic());
         loop {
             progress.mark_unchanged();
-            let (dead, now) = (self.read_state(Queue::dead_count)?, self.env.clock.monotonic());
+            let (dead, now) = (self.read_state(Queue::dead_count)?, self.core.clock.monotonic());
             if dead == 0 || dead + self.leases_after(wanted) <= DEAD_MAX {
                 return Ok(());
             }
@@ -181,37 +169,14 @@ impl QueuePartition {
 
     /// Limits the waits for memory, which would otherwise add up for new streams and for operations on the group.
     async fn with_delivery_lock<T>(&self, work: BoxFuture<'_, Result<T, Error>>) -> Result<T, Error> {
+        let memory = &self.core.memory;
         let locked = async {
-            let _delivering = self
-                .env
-                .core
-                .memory
-                .limit_wait(LOCK_WAIT, self.delivery_lock.lock())
-                .await
-                .map_err(fetch::Error::from)?;
+            let waited = memory.limit_wait(LOCK_WAIT, self.delivery_lock.lock()).await;
+            let _delivering = waited.map_err(fetch::Error::from)?;
             self.check_led()?;
             work.await
         };
-        self.env.core.memory.limit_wait(TOTAL_WAIT_MAX, locked).await.map_err(fetch::Error::from)?
-    }
-
-    fn acquire(&self, request: &AcquireRequest) -> (Acquire, TimestampMs) {
-        let lease = request.lease.unwrap_or_else(|| self.lock().lease_duration());
-        let lease_until = self.env.clock.monotonic().plus(lease);
-        let AcquireRequest { holder, records, is_idle, min_priority, options, .. } = *request;
-        let expires = self.env.clock.wall().saturating_add_unsigned(lease.as_millis() as u64);
-        (
-            Acquire {
-                holder,
-                records,
-                is_idle,
-                min_priority,
-                left_out: request.left_out.clone(),
-                lease_until,
-                options,
-            },
-            expires,
-        )
+        memory.limit_wait(TOTAL_WAIT_MAX, locked).await.map_err(fetch::Error::from)?
     }
 
     /// Loads as many of the assigned records as fit in the response, and lists the sampled ones.
@@ -222,8 +187,8 @@ impl QueuePartition {
     ) -> Result<(Vec<Delivery>, Vec<Sampled>), Error> {
         let mut deliveries = Vec::with_capacity(records.len());
         let mut sampled = Vec::new();
-        let (mut bytes, started) = (0, self.env.clock.monotonic());
-        let max_bytes = request.bytes.min(self.env.core.memory.response_limit());
+        let (mut bytes, started) = (0, self.core.clock.monotonic());
+        let max_bytes = request.bytes.min(self.core.memory.response_limit());
         let mut last: Option<Arc<DecodedBatch>> = None;
         let mut copies = self.copies_of(records.iter().map(|record| record.offset), max_bytes).await?;
         for Assignment { offset, since, failures, returns, confirm_start, trace, priority, tenant } in
@@ -234,7 +199,7 @@ impl QueuePartition {
             last.take_if(|batch| !(batch.base_offset..batch.end).contains(&offset));
             last = last.or_else(|| copies.remove(&offset).map(|copy| self.decode(offset, &copy)));
             if last.is_none() {
-                if !is_first && self.env.clock.monotonic().since(started) >= LOAD_TIME {
+                if !is_first && self.core.clock.monotonic().since(started) >= LOAD_TIME {
                     break;
                 }
                 last = match self.logged_batch_of(offset, if_full).await {
@@ -257,7 +222,7 @@ impl QueuePartition {
                 break;
             }
             let LogRecord { timestamp, record, schema_id } =
-                match self.env.log.take_record(batch, offset, if_full).await {
+                match self.log.take_record(batch, offset, if_full).await {
                     Ok(Some(record)) => record,
                     Err(error) if is_first => return Err(error),
                     _ => break,

@@ -2,7 +2,7 @@
 
 use super::types::batch::{DecodedBatch, LogRecord};
 use super::types::error::Error;
-use super::types::excluded::{Excluded, FilterCache, excluded_runs};
+use super::types::excluded::{Excluded, FilterCache, runs_where};
 use crate::core::Core;
 use crate::fetch::{self, FetchedBatch, Reader};
 use crate::memory::{IfFull, Stage};
@@ -106,7 +106,9 @@ impl LogReader {
         };
         let (cache, batches, now) =
             (Arc::clone(&self.filters), batches.to_vec(), self.core.clock.monotonic());
-        let evaluate = move || cache.compile(text, now).map(|filter| excluded_runs(&filter, from, &batches));
+        let exclude =
+            move |filter| runs_where(from, &batches, |batch, offset| !batch.matches(&filter, offset));
+        let evaluate = move || cache.compile(text, now).map(exclude);
         let runs = self.core.pool.run(evaluate).await.map_err(|full| fetch::Error::Overloaded(full.0))?;
         let runs =
             runs.map_err(|error| Error::Unavailable(format!("the group's filter is invalid: {error}")))?;

@@ -21,46 +21,32 @@ use flotilla_machine::queue::{Command, Outcome, Refusal, Settled, Settlement};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::error::Describe;
-use flotilla_types::trace::Span;
-use flotilla_types::{Clock, Offset, PartitionId, TimestampMs, TopicId, TopicName};
+use flotilla_types::trace::{Span, SpanKind, TraceContext};
+use flotilla_types::{Monotonic, Offset, PartitionId, TimestampMs, TopicId, TopicName};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 /// The result of each settlement in a proposal, or the error of the whole proposal.
 type ProposalResult = Result<Vec<Result<Settled, Refusal>>, Error>;
 
-/// The parts of the node that a [`QueuePartition`] uses.
-pub(super) struct Environment {
-    pub core: Arc<Core>,
-    pub clock: Arc<dyn Clock>,
-    pub log: Arc<LogReader>,
-    pub counters: GroupCounters,
-    /// The requests that the maintenance task has yet to send.
-    pub unsent: Arc<Mutex<Vec<ReleaseUnsent>>>,
-}
-
-impl std::fmt::Debug for Environment {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Environment").finish_non_exhaustive()
-    }
-}
-
 /// Identifies a partition by its topic and number.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct TopicPartition {
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TopicPartition {
     pub topic: TopicName,
     pub topic_id: TopicId,
     pub partition: PartitionId,
 }
 
-#[derive(Debug)]
 pub(crate) struct QueuePartition {
     replica: Arc<Replica>,
     pub(super) place: TopicPartition,
-    pub(super) env: Environment,
+    pub(super) core: Arc<Core>,
+    pub(super) log: Arc<LogReader>,
+    counters: GroupCounters,
+    /// The requests that the maintenance task has yet to send.
+    unsent: Arc<Mutex<Vec<ReleaseUnsent>>>,
     state: Mutex<State>,
     /// Held across the reads and commits of a delivery, so that no record has two delivery ids, and of a step of the backlog.
     pub(super) delivery_lock: tokio::sync::Mutex<()>,
@@ -68,6 +54,12 @@ pub(crate) struct QueuePartition {
     lines: [Arc<tokio::sync::Mutex<()>>; 2],
     /// Set while the state is locked, so that no proposal follows.
     is_over: AtomicBool,
+}
+
+impl std::fmt::Debug for QueuePartition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("QueuePartition").field("state", &self.state).finish_non_exhaustive()
+    }
 }
 
 impl Deref for QueuePartition {
@@ -83,28 +75,26 @@ impl QueuePartition {
     pub(super) fn new(
         replica: Replica,
         place: TopicPartition,
-        env: Environment,
+        log: Arc<LogReader>,
+        (counters, unsent): (GroupCounters, Arc<Mutex<Vec<ReleaseUnsent>>>),
         (budget, results): (&Arc<Budget>, SharedResults),
     ) -> Result<Arc<Self>, Error> {
-        let (replica, config) = (Arc::new(replica), &env.core.config);
-        let (skew, grace) = (config.max_clock_skew, config.queues.reconnect_grace);
-        let state = State::new(
-            Arc::clone(&replica),
-            budget.join(&config.queues),
-            Arc::clone(&env.core.random),
-            results,
-        )?;
+        let (replica, core) = (Arc::new(replica), Arc::clone(&log.core));
+        let (share, random) = (budget.join(&core.config.queues), Arc::clone(&core.random));
+        let state = Mutex::new(State::new(Arc::clone(&replica), share, random, results)?);
         let (delivery_lock, lines, is_over) = Default::default();
-        let queue = Self { replica, place, env, state: Mutex::new(state), delivery_lock, lines, is_over };
-        queue.lock().inherit_leases(skew, grace)?;
-        queue.env.core.adopt_level(&queue.shard);
+        let queue =
+            Self { replica, place, core, log, counters, unsent, state, delivery_lock, lines, is_over };
+        let config = &queue.core.config;
+        queue.lock().inherit_leases(config.max_clock_skew, config.queues.reconnect_grace)?;
+        queue.core.adopt_level(&queue.shard);
         Ok(Arc::new(queue))
     }
 
     /// The state at the present time. The lock is not reentrant.
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
-        state.set_time(self.now(), self.env.clock.monotonic());
+        state.set_time(self.now(), self.core.clock.monotonic());
         state
     }
 
@@ -120,15 +110,26 @@ impl QueuePartition {
 
     /// The cluster time.
     pub(super) fn now(&self) -> TimestampMs {
-        self.env.clock.wall()
+        self.core.clock.wall()
     }
 
-    /// Adds the attributes that identify a record of this group to a span.
-    pub(super) fn annotate(&self, span: Span, offset: Offset) -> Span {
-        span.with("messaging.destination.name", self.place.topic.to_string())
-            .with("messaging.destination.partition.id", self.place.partition.to_string())
-            .with("messaging.consumer.group.name", self.group.to_string())
-            .with("messaging.flotilla.offset", offset.get())
+    /// The span of an operation on a record of this group, if its trace is sampled.
+    pub(super) fn span(
+        &self,
+        operation: &'static str,
+        (parent, offset): (Option<TraceContext>, Offset),
+        times: (Monotonic, Monotonic),
+    ) -> Option<Span> {
+        let place = self.core.tracer.begin(Some(parent?), 0.0)?.place;
+        let span =
+            self.core.span(format!("{operation} {}", self.place.topic), SpanKind::Internal, place, times);
+        Some(
+            span.with("messaging.operation.name", operation)
+                .with("messaging.destination.name", self.place.topic.to_string())
+                .with("messaging.destination.partition.id", self.place.partition.to_string())
+                .with("messaging.consumer.group.name", self.group.to_string())
+                .with("messaging.flotilla.offset", offset.get()),
+        )
     }
 
     /// Whether this node is still the leader in the same term, and the group still exists.
@@ -165,7 +166,7 @@ impl QueuePartition {
     /// Adds to the group's metric for one of [`OUTCOMES`].
     pub(super) fn count(&self, outcome: &str, jobs: u64) {
         if let Some(index) = OUTCOMES.iter().position(|known| *known == outcome) {
-            self.env.counters[index].inc_by(jobs);
+            self.counters[index].inc_by(jobs);
         }
     }
 
@@ -174,18 +175,11 @@ impl QueuePartition {
     pub(super) fn propose(&self, settlements: Vec<Settlement>) -> impl Future<Output = ProposalResult> {
         let proposal = self.submit(settlements.clone());
         async move {
-            let outcome = match await_applied(proposal, self.env.core.config.forward_timeout).await? {
-                Applied::Queue(outcome) => *outcome,
-                _ => return Err(Error::unexpected("a settlement")),
+            let Outcome::Settled(settled) = outcome_of(&self.core, proposal).await? else {
+                return Err(Error::unexpected("a settlement"));
             };
-            match outcome {
-                Outcome::Settled(settled) => {
-                    self.apply_results(&settlements, &settled);
-                    Ok(settled)
-                }
-                Outcome::Refused(refusal) => Err(refusal.into()),
-                _ => Err(Error::unexpected("a settlement")),
-            }
+            self.apply_results(&settlements, &settled);
+            Ok(settled)
         }
     }
 
@@ -203,7 +197,7 @@ impl QueuePartition {
         let outcomes = self.lock().apply(self.place.partition, settlements, settled);
         for (side, outcome) in outcomes {
             let labels = canary_labels(&self.group, side, outcome);
-            self.env.core.metrics.queue_canary_outcomes.get_or_create(&labels).inc();
+            self.core.metrics.queue_canary_outcomes.get_or_create(&labels).inc();
         }
     }
 
@@ -225,23 +219,23 @@ impl QueuePartition {
         if self.can_serve() {
             return Ok(());
         }
-        let routes = self.env.core.routes();
+        let routes = self.core.routes();
         let TopicPartition { topic, topic_id, partition } = &self.place;
-        self.env.core.locate(&routes, topic, *partition, Some(*topic_id))?;
+        self.core.locate(&routes, topic, *partition, Some(*topic_id))?;
         // This node has been re-elected, or the group was deleted. A retry will be served.
         Err(Error::Moved)
     }
 
     /// The error for a queue that this node no longer serves. Waits briefly for a new leader, to include it as a hint.
     pub(super) async fn redirect_error(&self) -> Error {
-        let routes = self.env.core.routes();
+        let routes = self.core.routes();
         let TopicPartition { topic, topic_id, partition } = &self.place;
-        let located = self.env.core.locate_soon(&routes, topic, *partition, Some(*topic_id)).await;
+        let located = self.core.locate_soon(&routes, topic, *partition, Some(*topic_id)).await;
         located.err().map_or(Error::Moved, Error::from)
     }
 
     pub(super) fn is_read_only(&self) -> bool {
-        self.env.core.routes().topics.get(&self.place.topic).is_some_and(|route| route.is_read_only())
+        self.core.routes().topics.get(&self.place.topic).is_some_and(|route| route.is_read_only())
     }
 }
 
@@ -258,14 +252,19 @@ fn last_of(settlement: &Settlement) -> u64 {
     }
 }
 
-/// Waits for a proposal to be applied. After `timeout`, its outcome is unknown.
-pub(super) async fn await_applied(
+/// Waits for the outcome of a queue command. After `forward_timeout`, it is unknown.
+pub(super) async fn outcome_of(
+    core: &Core,
     proposal: impl Future<Output = Result<Applied, ProposeError>>,
-    timeout: Duration,
-) -> Result<Applied, Error> {
-    match tokio::time::timeout(timeout, proposal).await {
-        Ok(applied) => applied.map_err(refused),
-        Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
+) -> Result<Outcome, Error> {
+    let applied = tokio::time::timeout(core.config.forward_timeout, proposal).await;
+    let applied = applied.map_err(|_| Error::outcome_unknown("timed out waiting for the result"))?;
+    let Applied::Queue(outcome) = applied.map_err(refused)? else {
+        return Err(Error::unexpected("a queue command"));
+    };
+    match *outcome {
+        Outcome::Refused(refusal) => Err(refusal.into()),
+        outcome => Ok(outcome),
     }
 }
 
@@ -282,12 +281,5 @@ pub(super) fn refused(error: ProposeError) -> Error {
 
 /// Proposes a command other than a settlement, and waits for its outcome.
 pub(crate) async fn configure(core: &Core, shard: &Shard, command: Command) -> Result<Outcome, Error> {
-    let proposal = core.propose_as("configure queue", shard, Entry::Queue(command));
-    match await_applied(proposal, core.config.forward_timeout).await? {
-        Applied::Queue(outcome) => match *outcome {
-            Outcome::Refused(refusal) => Err(refusal.into()),
-            outcome => Ok(outcome),
-        },
-        _ => Err(Error::unexpected("a queue group change")),
-    }
+    outcome_of(core, core.propose_as("configure queue", shard, Entry::Queue(command))).await
 }

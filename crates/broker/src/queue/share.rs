@@ -15,9 +15,10 @@ mod settlements;
 mod size;
 mod turns;
 
+pub use super::partition::TopicPartition as SharePartition;
 pub use configs::{GroupConfig, GroupConfigEdit};
 pub use members::{AssignedTopic, HeartbeatError, ShareHeartbeat, ShareHeartbeatResponse, ShareMember};
-pub use session::{AckBatch, Acquired, SharePartition, ShareSession};
+pub use session::{AckBatch, Acquired, ShareSession};
 pub(crate) use size::partitions_max;
 
 use super::QueueManager;

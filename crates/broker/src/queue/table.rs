@@ -27,7 +27,7 @@ pub(super) use deferred::Part;
 pub(super) use lines::FirstParked;
 pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
 pub(super) use ranking::Class;
-pub(super) use sources::{LineRead, Source};
+pub(super) use sources::{LineRead, Query, Source};
 pub(super) use window::{Admission, Outgoing};
 
 use super::types::request::{PRIORITY_MAX, Side, StreamOptions};
@@ -128,7 +128,7 @@ pub(super) struct Counts {
     pub first_due: Option<TimestampMs>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Table {
     policy: Policy,
     settings: Settings,
@@ -196,43 +196,9 @@ pub(super) struct Table {
 
 impl Table {
     pub fn new(policy: Policy, start: Offset) -> Self {
-        Self {
-            withheld_max: policy.max_in_flight as usize,
-            policy,
-            settings: Settings::default(),
-            window: WINDOW,
-            sized_for: 0,
-            deferred: deferred::Deferred::default(),
-            cursor: start,
-            unread_from: Offset(u64::MAX),
-            reopened: None,
-            claimed_to: Offset(0),
-            entries: BTreeMap::new(),
-            lanes: Default::default(),
-            split: Split::default(),
-            delayed: Default::default(),
-            expires_from: TimestampMs::MAX,
-            leases: BTreeSet::new(),
-            held: BTreeMap::new(),
-            held_alone: BTreeSet::new(),
-            crowded: BTreeSet::new(),
-            keys: BTreeMap::new(),
-            unique: BTreeSet::new(),
-            out: BTreeMap::new(),
-            streams: BTreeMap::new(),
-            closed_breakers: VecDeque::new(),
-            probes: 0,
-            releases: BTreeMap::new(),
-            outgoing: BTreeSet::new(),
-            lines: Default::default(),
-            next_timer: None,
-            is_overdue: false,
-            parked_keys: BTreeMap::new(),
-            waiting_keys: BTreeSet::new(),
-            tenant_leases: BTreeMap::new(),
-            deliveries: 0,
-            is_refilling: false,
-        }
+        let (withheld_max, unread_from) = (policy.max_in_flight as usize, Offset(u64::MAX));
+        let (window, cursor, expires_from) = (WINDOW, start, TimestampMs::MAX);
+        Self { policy, window, withheld_max, cursor, unread_from, expires_from, ..Self::default() }
     }
 
     pub fn policy(&self) -> &Policy {
@@ -268,16 +234,8 @@ impl Table {
         for (_, offset) in &self.leases {
             let Some(entry) = self.entries.get(offset) else { continue };
             table.claimed_to = table.claimed_to.max(offset.next());
-            table.entries.insert(
-                *offset,
-                Entry {
-                    fields: Fields::default(),
-                    is_seen: false,
-                    offered_at: 0,
-                    state: State::Blocked,
-                    ..*entry
-                },
-            );
+            let (fields, state) = (Fields::default(), State::Blocked);
+            table.entries.insert(*offset, Entry { fields, is_seen: false, offered_at: 0, state, ..*entry });
             table.set(*offset, entry.state);
         }
         table.crowded = std::mem::take(&mut self.crowded);

@@ -1,7 +1,7 @@
 //! Explains why a queue group is not making progress, from the statistics of its partitions.
 
 use super::groups::QueueGroup;
-use super::stats::{PartitionStats, QueueSummary};
+use super::stats::{OpenTransaction, PartitionStats, QueueSummary};
 use crate::core::clock::approximately;
 use crate::groups::explain::records_are;
 use crate::groups::status::GroupStatus;
@@ -59,16 +59,11 @@ impl QueueGroup {
 
     /// The status according to the partitions whose leaders responded.
     pub fn status(&self) -> GroupStatus {
-        self.summaries()
-            .map(|summary| {
-                GroupStatus::of_queue(
-                    summary.workers,
-                    has_worker(summary),
-                    summary.paused_until.is_some(),
-                    summary.streak,
-                )
-            })
-            .fold(GroupStatus::default(), GroupStatus::merge)
+        let of = |summary: &QueueSummary| {
+            let is_paused = summary.paused_until.is_some();
+            GroupStatus::of_queue(summary.workers, has_worker(summary), is_paused, summary.streak)
+        };
+        self.summaries().map(of).fold(GroupStatus::default(), GroupStatus::merge)
     }
 
     fn summaries(&self) -> impl Iterator<Item = &QueueSummary> {
@@ -140,10 +135,8 @@ impl QueueGroup {
             return None;
         }
         let (cause, why) = if acquired >= u64::from(self.policy.max_in_flight) {
-            (
-                cause::MAX_IN_FLIGHT,
-                format!("{} leased, which is the group's max_in_flight", records_are(acquired)),
-            )
+            let leased = records_are(acquired);
+            (cause::MAX_IN_FLIGHT, format!("{leased} leased, which is the group's max_in_flight"))
         } else if !has_worker(summary) {
             (cause::NOT_SUBSCRIBED, "no worker receives from this partition".to_owned())
         } else if acquired == 0 && !summary.is_polled {
@@ -160,43 +153,27 @@ impl QueueGroup {
 
 /// Why the other records of a partition are not available.
 fn of_records(summary: &QueueSummary) -> Vec<Reason> {
-    let (depth, start) = (summary.depth, summary.start);
-    let mut reasons = Vec::new();
-    if let Some(open) = &summary.transaction {
-        let detail = format!(
-            "transaction {} is open: {} blocked until it ends",
-            open.id,
-            records_are(depth.in_transaction)
-        );
-        reasons.push((cause::OPEN_TRANSACTION, detail, Some(open.since)));
-    }
-    if let Some((records, open)) = &summary.pending_commit {
-        let detail = format!(
-            "{} waiting for a settlement to commit, starting with transaction {}",
-            records_are(*records),
-            open.id
-        );
-        reasons.push((cause::OPEN_TRANSACTION, detail, Some(open.since)));
-    }
-    if depth.available == 0 && depth.blocked > 0 {
-        let detail = format!(
-            "{} waiting for an earlier record with the same key; the oldest unsettled offset is {start}",
-            records_are(depth.blocked)
-        );
-        reasons.push((cause::KEY_BLOCKED, detail, None));
-    }
-    if depth.available == 0 && depth.delayed > 0 {
-        let detail = format!(
-            "{} waiting for a retry or for their scheduled delivery time",
-            records_are(depth.delayed)
-        );
-        reasons.push((cause::DELAYED, detail, None));
-    }
-    if depth.archiving > 0 {
+    let (depth, mut reasons) = (summary.depth, Vec::new());
+    if let Some(OpenTransaction { id, since }) = &summary.transaction {
         let detail =
-            format!("{} waiting to be stored in the dead-letter topic", records_are(depth.archiving));
-        reasons.push((cause::ARCHIVING, detail, None));
+            format!("transaction {id} is open: {} blocked until it ends", records_are(depth.in_transaction));
+        reasons.push((cause::OPEN_TRANSACTION, detail, Some(*since)));
     }
+    let mut waiting = |cause, records, is_shown: bool, what: &str, since| {
+        if is_shown && records > 0 {
+            reasons.push((cause, format!("{} waiting {what}", records_are(records)), since));
+        }
+    };
+    if let Some((records, OpenTransaction { id, since })) = &summary.pending_commit {
+        let what = format!("for a settlement to commit, starting with transaction {id}");
+        waiting(cause::OPEN_TRANSACTION, *records, true, &what, Some(*since));
+    }
+    let what =
+        format!("for an earlier record with the same key; the oldest unsettled offset is {}", summary.start);
+    waiting(cause::KEY_BLOCKED, depth.blocked, depth.available == 0, &what, None);
+    let what = "for a retry or for their scheduled delivery time";
+    waiting(cause::DELAYED, depth.delayed, depth.available == 0, what, None);
+    waiting(cause::ARCHIVING, depth.archiving, true, "to be stored in the dead-letter topic", None);
     reasons
 }
 

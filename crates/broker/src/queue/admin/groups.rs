@@ -158,8 +158,13 @@ impl QueueManager {
             partitions.iter().map(|partition| partition.topic.clone()).collect();
         let mut warnings = warnings(&self.core, None, group, &policy, &settings, &topics);
         warnings.extend(of_divergence(group, &partitions));
-        warnings.retain(|of| self.may(context, Permission::Describe, &Resource::topic(of.topic.as_str())));
+        let warnings = self.visible_warnings(context, warnings);
         Ok(Some(QueueGroup { group: group.clone(), policy, settings, topics, partitions, warnings }))
+    }
+
+    pub(super) fn visible_warnings(&self, context: &Context, mut warnings: Vec<Warning>) -> Vec<Warning> {
+        warnings.retain(|of| self.may(context, Permission::Describe, &Resource::topic(of.topic.as_str())));
+        warnings
     }
 
     pub async fn update_queue_group(
@@ -168,15 +173,9 @@ impl QueueManager {
         update: UpdateQueue,
     ) -> Result<QueueGroup, Error> {
         let UpdateQueue { group, topics, policy, changes } = update;
-        let edit = Edit {
-            initial: Some(Definition::default()),
-            topics,
-            policy: Some(policy),
-            changes,
-            ..Edit::default()
-        };
-        let found = self.change_group(context, &group, &edit).await?;
-        found.ok_or_else(|| Refusal::UnknownGroup(group).into())
+        let (initial, policy) = (Some(Definition::default()), Some(policy));
+        self.change_existing(context, &group, &Edit { initial, topics, policy, changes, ..Edit::default() })
+            .await
     }
 
     /// With `creates`, the group must not have been declared.
@@ -267,18 +266,11 @@ impl QueueManager {
             let mut topics = self.topics_of(&record);
             topics.extend(edit.planned_topic.iter().map(|topic| topic.name.clone()));
             let Definition { policy, settings, .. } = record.definition;
-            let mut warnings = warnings(&self.core, None, group, &policy, &settings, &topics);
-            warnings
-                .retain(|of| self.may(context, Permission::Describe, &Resource::topic(of.topic.as_str())));
+            let warnings = warnings(&self.core, None, group, &policy, &settings, &topics);
             topics.retain(|topic| self.may(context, Permission::Describe, &Resource::topic(topic.as_str())));
-            return Ok(Some(QueueGroup {
-                group: group.clone(),
-                policy,
-                settings,
-                topics,
-                partitions: Vec::new(),
-                warnings,
-            }));
+            let (group, partitions, warnings) =
+                (group.clone(), Vec::new(), self.visible_warnings(context, warnings));
+            return Ok(Some(QueueGroup { group, policy, settings, topics, partitions, warnings }));
         }
         self.sync_topics(group, record.topics.into_keys().collect()).await?;
         tracing::info!(%group, changes = ?edit.changes, paused_until = edit.paused_until, client = %context.client, "group updated");

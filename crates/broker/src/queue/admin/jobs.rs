@@ -20,6 +20,7 @@ use crate::forward::RequestError;
 use crate::queue::types::run::Run;
 use crate::queue::{Error, QueueManager};
 use flotilla_types::error::Describe;
+use flotilla_types::format::rfc3339;
 use flotilla_types::{GroupId, Offset, PartitionId, Reason, TimestampMs, TopicName, duration};
 use selection::{Match, Part, Remaining, format_token};
 use std::time::Duration;
@@ -45,6 +46,17 @@ pub struct JobSelection {
     pub revoke_leases: bool,
     /// From the previous response; empty in the first request.
     pub page_token: String,
+}
+
+impl JobSelection {
+    pub(in crate::queue) fn at(
+        group: GroupId,
+        topic: TopicName,
+        positions: Vec<(PartitionId, Offset)>,
+    ) -> Self {
+        let (target, page_token) = (JobSelector::Offsets(positions), String::new());
+        Self { group, topic, target, validate_only: false, revoke_leases: false, page_token }
+    }
 }
 
 /// The result of one call to cancel jobs.
@@ -107,11 +119,8 @@ impl QueueManager {
         position: (PartitionId, Offset),
     ) -> Result<Job, Error> {
         let list = ListJobs { selector: Some(JobSelector::Offsets(vec![position])), ..ListJobs::default() };
-        self.list_jobs(context, group, topic, &list)
-            .await?
-            .jobs
-            .pop()
-            .ok_or_else(|| Error::unexpected("a job"))
+        let mut page = self.list_jobs(context, group, topic, &list).await?;
+        page.jobs.pop().ok_or_else(|| Error::unexpected("a job"))
     }
 
     /// A partition that fails stays in the page token. The call fails only if all queried partitions do.
@@ -127,11 +136,8 @@ impl QueueManager {
             size @ ..=PAGE_MAX => size,
             size => return Err(Error::invalid("page_size", size, format!("at most {PAGE_MAX}"))),
         };
-        let states: Vec<_> = JobState::NAMES
-            .iter()
-            .map(|(state, _)| *state)
-            .filter(|state| list.states.contains(state))
-            .collect();
+        let all = JobState::NAMES.iter().map(|(state, _)| *state);
+        let states: Vec<_> = all.filter(|state| list.states.contains(state)).collect();
         let parts = self.split_selection(group, topic, list.selector.as_ref(), &list.page_token).await?;
         let (mut next, mut results) = (Remaining::new(), Vec::new());
         next.extend(parts.iter().map(|part| (part.partition, part.range)));
@@ -140,14 +146,8 @@ impl QueueManager {
         for chunk in page.chunks(selector.map_or(PAGE_PARTITIONS, JobSelector::concurrency)) {
             let requests = chunk.iter().map(|part| {
                 let target = selector.map_or(Match::All, |of| of.in_partition(part.partition));
-                FindJobs {
-                    group: group.clone(),
-                    shard: part.shard,
-                    target,
-                    states: states.clone(),
-                    range: part.range,
-                    limit,
-                }
+                let Part { shard, range, .. } = *part;
+                FindJobs { group: group.clone(), shard, target, states: states.clone(), range, limit }
             });
             let requests = requests.collect();
             results.extend(self.call_each(requests).await);
@@ -185,7 +185,7 @@ impl QueueManager {
             Due::At(time) => {
                 return Err(Error::invalid(
                     "due",
-                    flotilla_types::format::rfc3339(time),
+                    rfc3339(time),
                     "a time within 366 days of now; check its unit",
                 ));
             }

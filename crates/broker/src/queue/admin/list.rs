@@ -17,7 +17,7 @@ use crate::queue::{QueueManager, admin::stats};
 use flotilla_machine::controller::{Controller, GroupRecord};
 use flotilla_machine::queue::{Policy, Settings};
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
+use flotilla_types::{GroupId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -48,22 +48,23 @@ pub struct ListedQueue {
 }
 
 impl ListedQueue {
+    fn new(group: GroupId) -> Self {
+        let (topics, warnings, lag, paused_until, policy) = Default::default();
+        Self { group, topics, is_used: false, workers: 0, lag, paused_until, policy, warnings }
+    }
+
     fn of_record(state: &Controller, group: &GroupId, record: &GroupRecord, now: TimestampMs) -> Self {
         Self {
-            group: group.clone(),
             topics: record.topics.keys().filter_map(|id| Some(state.topic_by_id(*id)?.0.clone())).collect(),
-            is_used: false,
-            workers: 0,
-            lag: None,
             paused_until: record.definition.paused_until.filter(|until| *until > now),
             policy: Some((&record.definition).into()),
-            warnings: Vec::new(),
+            ..Self::new(group.clone())
         }
     }
 
     /// The policy in one of its partitions.
     pub fn policy(&self) -> Option<Policy> {
-        self.policy.clone().map(Policy::from)
+        self.policy.clone().map(|dto| dto.policy)
     }
 
     pub(crate) fn settings(&self) -> Settings {
@@ -139,11 +140,9 @@ impl QueueManager {
             }
             if filter.takes_lag(group.lag) {
                 if let Some(policy) = group.policy() {
-                    group.warnings =
+                    let found =
                         warnings(&self.core, None, &group.group, &policy, &group.settings(), &group.topics);
-                    group.warnings.retain(|warning| {
-                        self.may(context, Permission::Describe, &Resource::topic(warning.topic.as_str()))
-                    });
+                    group.warnings = self.visible_warnings(context, found);
                 }
                 page.groups.push(group);
             }
@@ -158,10 +157,8 @@ impl QueueManager {
         if self.has_queue_records() && self.refresh_queue_records().await {
             let now = self.clock.wall();
             return Ok(Some(self.read_controller(|state| {
-                let records = state.queue_groups_using(topic).into_iter();
-                records
-                    .map(|(group, record)| ListedQueue::of_record(state, group, record, now))
-                    .collect::<Vec<_>>()
+                let listed = |(group, record)| ListedQueue::of_record(state, group, record, now);
+                state.queue_groups_using(topic).into_iter().map(listed).collect::<Vec<_>>()
             })?));
         }
         let mut groups: Vec<ListedQueue> = Vec::new();
@@ -234,7 +231,7 @@ impl QueueManager {
     pub(crate) fn status_here(&self, shard: &Shard, group: &GroupId, depth: &Depth) -> GroupStatus {
         let (served, now) = (self.local.find(&(shard.id(), group.clone())), self.clock.wall());
         let workers = served.as_ref().map_or(0, |queue| queue.lock().workers());
-        let streak = self.attempts_here(shard, group).streak;
+        let (streak, _) = self.attempts_here(shard, group);
         let is_used = depth.acquired > 0 || served.is_some_and(|queue| queue.lock().is_polled());
         let paused_until = read_queue(shard, group, |queue| queue.paused_until(now)).flatten();
         GroupStatus::of_queue(workers, is_used, paused_until.is_some(), streak)

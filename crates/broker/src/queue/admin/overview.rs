@@ -9,12 +9,6 @@ use crate::queue::state::results::headline;
 use flotilla_raft::Shard;
 use flotilla_types::GroupId;
 
-pub(in crate::queue) struct Attempts {
-    pub streak: Streak,
-    /// Of the last failure in the streak.
-    pub last_error: String,
-}
-
 impl QueueManager {
     /// The second argument of [`JobCounts::new`].
     pub(in crate::queue) fn retrying_here(&self, shard: &Shard, group: &GroupId) -> (u64, u64) {
@@ -26,16 +20,12 @@ impl QueueManager {
         retrying.map_or((0, 0), |retrying| (retrying.in_backoff, retrying.due))
     }
 
-    pub(in crate::queue) fn attempts_here(&self, shard: &Shard, group: &GroupId) -> Attempts {
+    /// The latest results in a partition that this node leads, and the error of the last attempt if that has failed.
+    pub(crate) fn attempts_here(&self, shard: &Shard, group: &GroupId) -> (Streak, String) {
         let seen = self.local.current(shard.id(), group).map(|queue| queue.lock().attempts.clone());
         let attempts =
             seen.or_else(|| read_queue(shard, group, |queue| queue.attempts().clone())).unwrap_or_default();
-        Attempts { streak: Streak::from(&attempts), last_error: headline(&attempts.last_error) }
-    }
-
-    /// The error of the last attempt in a partition that this node leads, if that has failed.
-    pub(crate) fn last_error_here(&self, shard: &Shard, group: &GroupId) -> String {
-        self.attempts_here(shard, group).last_error
+        (Streak::from(&attempts), headline(&attempts.last_error))
     }
 
     /// The jobs of a group in a partition that this node leads, and its depth.

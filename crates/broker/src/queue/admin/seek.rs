@@ -16,7 +16,7 @@ use crate::forward::{RequestError, Retry, Wire, declare_request};
 use crate::groups::{OffsetCommit, PartitionFailure, Positions, Seek, Seeked};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::PartitionLeader;
-use crate::queue::partition::{QueuePartition, configure};
+use crate::queue::partition::configure;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use flotilla_machine::queue::{Command, Outcome};
@@ -110,8 +110,7 @@ impl QueueManager {
 
     async fn seek_here(&self, request: SeekPartition) -> Result<(Offset, Offset), Error> {
         let SeekPartition { group, shard, to, redeliver } = request;
-        self.ensure_group(shard, &group, true).await?;
-        let queue = self.serve(shard, &group).await?;
+        let queue = self.open_partition(shard, &group, true).await?;
         queue.confirm_led().await?;
         // A trim that is planned before a rewind and applied after it would delete the reopened records.
         let _suspended = self.suspend_trims(shard);
@@ -130,18 +129,11 @@ impl QueueManager {
         let Outcome::Moved { from, to } = configure(&self.core, &queue.shard, command).await? else {
             return Err(Error::unexpected("a seek"));
         };
-        queue.skip_to(to);
+        queue.table().skip_to(to, self.clock.wall());
+        queue.notify();
+        // Workers may have lost leases.
+        queue.notify_all();
         Ok((from, to))
-    }
-}
-
-impl QueuePartition {
-    /// Removes the skipped records from the table, and notifies the workers that hold them.
-    fn skip_to(&self, to: Offset) {
-        let now = self.now();
-        self.table().skip_to(to, now);
-        self.notify();
-        self.notify_all();
     }
 }
 

@@ -17,7 +17,7 @@ use flotilla_machine::queue::settings_digest;
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, GroupId, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicName, TransactionalId,
+    Failure, GroupId, Offset, PartitionId, ShardId, TimestampMs, TopicName, TransactionalId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -156,31 +156,19 @@ impl QueueManager {
                 wanted.push((topic, PartitionId(number), placed));
             }
         }
-        let mut by_node: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
-        for (_, _, placed) in &wanted {
-            if let Some(node) = self.who_leads(placed) {
-                by_node.entry(node).or_default().push(placed.shard);
-            }
-        }
-        let mut summaries: BTreeMap<ShardId, Result<QueueSummary, Failure>> = BTreeMap::new();
-        let timeout = timeout.unwrap_or(self.peers().timeout);
         let (mut chunks, mut requests) = (Vec::new(), Vec::new());
-        for (node, shards) in &by_node {
+        for (node, shards) in self.leaders_among(wanted.iter().map(|(.., placed)| *placed)) {
             for shards in shards.chunks(ASKED_AT_ONCE) {
-                chunks.push(shards);
-                requests.push((*node, GetStats { group: group.clone(), shards: shards.to_vec() }));
+                chunks.push(shards.to_vec());
+                requests.push((node, GetStats { group: group.clone(), shards: shards.to_vec() }));
             }
         }
-        let results = self.gather(self, timeout, requests).await.results();
-        for (shards, (_, answer)) in chunks.into_iter().zip(results) {
-            match answer {
-                Ok(told) => {
-                    summaries.extend(told.into_iter().map(|summary| (summary.shard, Ok(summary))));
-                }
-                Err(error) => {
-                    let failure = error.describe();
-                    summaries.extend(shards.iter().map(|shard| (*shard, Err(failure.clone()))));
-                }
+        let results = self.gather(self, timeout.unwrap_or(self.peers().timeout), requests).await.results();
+        let mut summaries: BTreeMap<ShardId, Result<QueueSummary, Failure>> = BTreeMap::new();
+        for (shards, (_, result)) in chunks.into_iter().zip(results) {
+            match result.map_err(|error| error.describe()) {
+                Ok(found) => summaries.extend(found.into_iter().map(|summary| (summary.shard, Ok(summary)))),
+                Err(failure) => summaries.extend(shards.into_iter().map(|id| (id, Err(failure.clone())))),
             }
         }
         let is_there =
@@ -188,10 +176,7 @@ impl QueueManager {
         let used: BTreeSet<&TopicName> =
             wanted.iter().filter(|(.., placed)| is_there(&placed.shard)).map(|(of, ..)| &of.name).collect();
         let shown = wanted.iter().filter(|(of, ..)| topics.is_some() || used.contains(&of.name));
-        let unknown = || {
-            let error = Error::Unavailable("the partition has no leader now".to_owned());
-            Err(error.describe())
-        };
+        let unknown = || Err(Error::Unavailable("the partition has no leader now".to_owned()).describe());
         let stats = |(of, partition, placed): &Placed<'_>| PartitionStats {
             topic: of.name.clone(),
             partition: *partition,
@@ -214,20 +199,17 @@ impl QueueManager {
             let held = self.past_retention(shard).into_iter().find(|(holder, _)| holder == group);
             let past_retention = held.map_or(0, |(_, records)| records);
             let is_there = found.is_some();
-            let depth = match self.depth_here(shard, group).await {
-                Some(depth) => depth,
-                None => self.depth_of_log(shard).await,
-            };
+            let (_, depth) = self.jobs_here(shard, group).await;
             let served = self.local.find(&(*id, group.clone()));
             let workers = served.as_ref().map_or(0, |queue| queue.lock().workers());
             let now = self.clock.wall();
             let (is_throttled, limiter_error) =
                 served.as_ref().map(|queue| queue.lock().throttling()).unwrap_or_default();
-            let attempts = self.attempts_here(shard, group);
+            let (streak, last_error) = self.attempts_here(shard, group);
             summaries.push(QueueSummary {
                 retrying: self.retrying_here(shard, group),
-                streak: attempts.streak,
-                last_error: attempts.last_error,
+                streak,
+                last_error,
                 shard: *id,
                 is_there,
                 depth,
@@ -267,10 +249,8 @@ fn pending_commit(shard: &Shard, group: &GroupId) -> Option<(u64, OpenTransactio
         let queue = partition.queues().get(group)?;
         let first = queue.pending(queue.pending_offsets().next()?)?;
         let open = partition.transactions().get(first.producer)?;
-        Some((
-            queue.pending_offsets().len() as u64,
-            OpenTransaction { id: open.id.clone(), since: open.since },
-        ))
+        let open = OpenTransaction { id: open.id.clone(), since: open.since };
+        Some((queue.pending_offsets().len() as u64, open))
     })
 }
 

@@ -58,6 +58,7 @@ impl QueueManager {
                 self.metrics.queue_memory_bytes.set(self.local.budget.used() as i64);
                 self.update_canary_series(&mut canaries);
                 self.local.counters.remove_unused(&self.metrics);
+                self.local.pull_lines.remove_unused();
                 self.local.buckets.lock().retain(|_, bucket| !bucket.is_idle(now));
                 measured = Some(now);
             }
@@ -94,7 +95,7 @@ impl QueueManager {
                 if let Err(error) = result {
                     tracing::debug!(group = %queue.group, %error, "cannot expire leases yet");
                 }
-                queue.env.core.metrics.queue_leases_expired.inc_by(ended);
+                queue.core.metrics.queue_leases_expired.inc_by(ended);
                 queue.count("lease_expired", ended);
             });
         }

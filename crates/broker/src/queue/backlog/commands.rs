@@ -1,12 +1,12 @@
 //! Proposes the commands that change a group's parked jobs, one at a time, and loads a new table.
 
-use crate::queue::partition::{QueuePartition, refused};
+use crate::queue::partition::QueuePartition;
 use crate::queue::state::State;
 use crate::queue::state::parking::Taken;
-use crate::queue::state::plan::{Position, Query};
+use crate::queue::state::plan::Position;
 use crate::queue::state::positions::InFlight;
 use crate::queue::state::reads::FirstOfKeys;
-use crate::queue::table::Admission;
+use crate::queue::table::{Admission, Query};
 use crate::queue::types::error::Error;
 use crate::queue::types::excluded::Excluded;
 use bytes::Bytes;
@@ -51,13 +51,9 @@ impl QueuePartition {
             from = last.offset.next();
             let outdated: Vec<bool> = page.iter().map(|job| job.fields.layout != layout).collect();
             self.update_fields(&mut page).await?;
-            let updated =
-                page.iter().zip(outdated).filter(|(job, is_outdated)| *is_outdated && !job.is_excluded);
-            changes.extend(updated.map(|(job, _)| Change::Keep {
-                offset: job.offset,
-                fields: job.fields,
-                copy: None,
-            }));
+            for (job, _) in page.iter().zip(outdated).filter(|(job, is_old)| *is_old && !job.is_excluded) {
+                changes.push(Change::Keep { offset: job.offset, fields: job.fields, copy: None });
+            }
             let keys = self.lock().new_keys(&page);
             let keys = self.first_parked(keys).await?;
             let mut state = self.lock();
@@ -90,7 +86,7 @@ impl QueuePartition {
         };
         self.take(jobs, admission, position).await?;
         if is_dropped {
-            self.env.core.count_dropped(&self.shard, &self.group, count);
+            self.core.count_dropped(&self.shard, &self.group, count);
         } else if is_dead {
             self.maintenance.notify_one();
         }
@@ -136,12 +132,8 @@ impl QueuePartition {
 
     fn propose_park(&self, state: &mut State, park: Park) {
         let proposal = self.shard.propose(Entry::Queue(Command::Park(Box::new(park.clone()))), Bytes::new());
-        let applied = async move {
-            match proposal.await.map_err(refused)? {
-                Applied::Queue(outcome) if *outcome == Outcome::Parked => Ok(()),
-                _ => Err(Error::Moved),
-            }
-        };
+        let applied =
+            proposal.map(|result| matches!(result, Ok(Applied::Queue(of)) if *of == Outcome::Parked));
         state.backlog.in_flight = Some(InFlight { park: Arc::new(park), applied: applied.boxed().shared() });
     }
 
@@ -149,19 +141,16 @@ impl QueuePartition {
     async fn finish_command(&self) -> Result<(), Error> {
         let in_flight = self.lock().backlog.in_flight.clone();
         if let Some(InFlight { park, applied }) = in_flight {
-            let result = tokio::time::timeout(self.env.core.config.forward_timeout, applied).await;
-            let result =
-                result.map_err(|_| Error::Unavailable("its jobs were not parked in time".to_owned()))?;
-            self.lock().finish_park(&park, result.is_ok())?;
+            let result = tokio::time::timeout(self.core.config.forward_timeout, applied).await;
+            let timed_out = |_| Error::Unavailable("its jobs were not parked in time".to_owned());
+            self.lock().finish_park(&park, result.map_err(timed_out)?)?;
         }
         let (excluded, has_stale_keys) = {
             let state = self.lock();
             let runs: Vec<_> = state.backlog.excluded.iter().map(|offset| (*offset, offset.next())).collect();
             let filter_hash = (!runs.is_empty()).then(|| filter_hash(state.table.settings()));
-            (
-                filter_hash.map(|filter_hash| Excluded { filter_hash, runs }),
-                !state.backlog.stale_keys.is_empty(),
-            )
+            let excluded = filter_hash.map(|filter_hash| Excluded { filter_hash, runs });
+            (excluded, !state.backlog.stale_keys.is_empty())
         };
         if let Some(excluded) = excluded {
             self.skip_excluded(&excluded).await?;

@@ -4,9 +4,9 @@ use super::COMMAND_BYTES;
 use super::records::encode_copy;
 use crate::core::disk::DiskState;
 use crate::queue::partition::QueuePartition;
-use crate::queue::state::plan::{PAGE, Query};
+use crate::queue::state::plan::PAGE;
 use crate::queue::state::positions::Relocation;
-use crate::queue::table::{Admission, Outgoing};
+use crate::queue::table::{Admission, Outgoing, Query};
 use crate::queue::types::batch::DecodedBatch;
 use crate::queue::types::error::Error;
 use bytes::Bytes;
@@ -60,7 +60,7 @@ impl QueuePartition {
 
     /// The changes that park the first of these jobs. Only records of cached batches are copied.
     fn with_copies(&self, jobs: &[Outgoing]) -> Result<Vec<Change>, Error> {
-        let may_copy = self.env.core.disk.state() == DiskState::Normal;
+        let may_copy = self.core.disk.state() == DiskState::Normal;
         let has_copy = |state: &Queue, job: &Outgoing| {
             state.residents().get(&job.offset).is_some_and(|of| of.copy.is_some())
         };
@@ -72,7 +72,7 @@ impl QueuePartition {
         let (mut sources, mut bytes) = (Vec::with_capacity(jobs.len()), BTreeMap::<Company, usize>::new());
         for (job, lacks_copy) in jobs.iter().zip(lacks_copy) {
             if lacks_copy && last.as_ref().is_none_or(|batch| batch.end <= job.offset) {
-                last = self.env.log.reader.find_cached(&self.shard, job.offset);
+                last = self.log.reader.find_cached(&self.shard, job.offset);
             }
             let batch = last
                 .clone()

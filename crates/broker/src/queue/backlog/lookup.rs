@@ -6,7 +6,7 @@ use crate::queue::types::error::Error;
 use flotilla_machine::queue::parked::Job;
 use flotilla_machine::queue::{Queue, RETURNED_MAX, Refusal, Settlement, Standing};
 use flotilla_types::{LogIndex, Offset};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl QueuePartition {
@@ -39,19 +39,6 @@ impl QueuePartition {
         let _delivering = self.lock_backlog().await?;
         let parked = self.parked_at(offsets.clone()).await?;
         self.read_state(|queue| all(queue, &parked))
-    }
-
-    pub(in crate::queue) async fn unsettled_among(
-        &self,
-        offsets: Vec<Offset>,
-    ) -> Result<BTreeSet<Offset>, Error> {
-        let standings = self.standings(offsets.clone()).await?;
-        Ok(offsets
-            .into_iter()
-            .zip(standings)
-            .filter(|(_, of)| !of.is_settled())
-            .map(|(offset, _)| offset)
-            .collect())
     }
 
     /// The partition refuses a settlement for a parked job as if the job were settled. It is stale, or dead.

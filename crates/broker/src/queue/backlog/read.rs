@@ -48,12 +48,12 @@ impl QueuePartition {
 
     /// The open records at the start of a range, up to this many matching ones, and the offset at which the read has ended.
     async fn read_jobs(&self, (from, to): Run, records: usize) -> Result<(Vec<Found>, Offset), Error> {
-        let (batches, end) = self.env.log.read_records(&self.shard, from, READ_BYTES).await?;
+        let (batches, end) = self.log.read_records(&self.shard, from, READ_BYTES).await?;
         let deriver = self.lock().deriver(self.place.partition);
         // A filter may exclude most records, and each read then costs a commit.
         let read = if deriver.settings.filter.is_some() { records.max(FILTERED_RECORDS) } else { records };
         let (batches, end) = limited(batches, (from, end), read.min((to.get() - from.get()) as usize));
-        let excluded = self.env.log.find_excluded(deriver.settings.clone(), from, &batches).await?;
+        let excluded = self.log.find_excluded(deriver.settings.clone(), from, &batches).await?;
         let (mut jobs, undeliverable) = self.read_fields((from, end), &batches, &deriver, &excluded)?;
         let end = jobs.iter().filter(|job| !job.is_excluded).nth(records).map_or(end, |job| job.offset);
         jobs.truncate(jobs.partition_point(|job| job.offset < end));
@@ -80,15 +80,9 @@ impl QueuePartition {
             for offset in batch.offsets(from) {
                 gaps.extend((next < offset).then_some((next, offset)));
                 next = offset.next();
+                let is_excluded = excluded.contains(offset);
                 match deriver.fields(batch, offset) {
-                    Some(fields) => {
-                        jobs.push(Found {
-                            offset,
-                            fields,
-                            has_copy: false,
-                            is_excluded: excluded.contains(offset),
-                        });
-                    }
+                    Some(fields) => jobs.push(Found { offset, fields, has_copy: false, is_excluded }),
                     None => unreadable.push(offset),
                 }
             }
@@ -113,11 +107,8 @@ impl QueuePartition {
                 // The batch holds memory, for which the next read may wait.
                 last = None;
                 if let Some(batch) = self.batch_of(job.offset, job.has_copy).await? {
-                    let batches = [Arc::clone(&batch)];
-                    last = Some((
-                        batch,
-                        self.env.log.find_excluded(deriver.settings.clone(), job.offset, &batches).await?,
-                    ));
+                    let (settings, batches) = (deriver.settings.clone(), [Arc::clone(&batch)]);
+                    last = Some((batch, self.log.find_excluded(settings, job.offset, &batches).await?));
                 }
             }
             // The delivery finds that a record is gone.

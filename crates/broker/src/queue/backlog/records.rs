@@ -69,7 +69,7 @@ impl QueuePartition {
         let (log_start, mut bytes) = (self.shard.progress().log_start, 0);
         copied.retain(|(offset, size)| {
             let is_needed = bytes <= max_bytes
-                && (*offset < log_start || self.env.log.reader.find_cached(&self.shard, *offset).is_none());
+                && (*offset < log_start || self.log.reader.find_cached(&self.shard, *offset).is_none());
             bytes += if is_needed { *size as usize } else { 0 };
             is_needed
         });
@@ -104,7 +104,7 @@ impl QueuePartition {
 
     /// A batch that spans only the offset of a copy.
     pub(in crate::queue) fn decode(&self, offset: Offset, copy: &FetchedBatch) -> Arc<DecodedBatch> {
-        let mut batch = DecodedBatch::new(copy, self.env.core.memory.charge(0));
+        let mut batch = DecodedBatch::new(copy, self.core.memory.charge(0));
         batch.base_offset = offset;
         Arc::new(batch)
     }
@@ -116,11 +116,11 @@ impl QueuePartition {
             return Ok(None);
         }
         let (batches, _) =
-            self.env.log.reader.read_committed_stored(&self.shard, offset, self.version().end, 1).await?;
+            self.log.reader.read_committed_stored(&self.shard, offset, self.version().end, 1).await?;
         let Some(batch) = batches.into_iter().next().filter(|batch| batch.header.is_kafka()) else {
             return Ok(None);
         };
-        let part = self.env.log.keep_records(self.id(), batch, vec![offset]).await?;
+        let part = self.log.keep_records(self.id(), batch, vec![offset]).await?;
         Ok(part.map(|part| encode_part(&part, offset)))
     }
 
@@ -132,7 +132,7 @@ impl QueuePartition {
     ) -> Result<Option<Arc<DecodedBatch>>, Error> {
         let is_logged = offset >= self.shard.progress().log_start;
         if has_copy
-            && !(is_logged && self.env.log.reader.find_cached(&self.shard, offset).is_some())
+            && !(is_logged && self.log.reader.find_cached(&self.shard, offset).is_some())
             && let Some(copy) = self.read_copy(offset).await?
         {
             return Ok(Some(copy));
@@ -146,17 +146,14 @@ impl QueuePartition {
         offset: Offset,
         if_full: IfFull,
     ) -> Result<Option<Arc<DecodedBatch>>, Error> {
-        let logged = self.env.log.batch_of(&self.shard, offset, if_full).await;
+        let logged = self.log.batch_of(&self.shard, offset, if_full).await;
         if matches!(logged, Ok(Some(_))) || offset >= self.shard.progress().log_start {
             return logged;
         }
         let copy = self.read_copy(offset).await?;
         if copy.is_none() && self.read_state(|state| state.residents().contains_key(&offset))? {
-            return self
-                .read_rows(move |rows| {
-                    Err(rows.corrupt(offset, "with the only copy of its record is missing"))
-                })
-                .await;
+            let why = "with the only copy of its record is missing";
+            return self.read_rows(move |rows| Err(rows.corrupt(offset, why))).await;
         }
         Ok(copy)
     }
@@ -165,6 +162,6 @@ impl QueuePartition {
     pub(in crate::queue) async fn original(&self, offset: Offset) -> Result<Option<LogRecord>, Error> {
         let has_copy =
             self.read_state(|state| state.residents().get(&offset).is_some_and(|job| job.copy.is_some()))?;
-        self.env.log.original(self.batch_of(offset, has_copy).await?, offset).await
+        self.log.original(self.batch_of(offset, has_copy).await?, offset).await
     }
 }

@@ -3,8 +3,8 @@
 use crate::core::pool::WhenFull;
 use crate::fetch;
 use crate::queue::partition::QueuePartition;
-use crate::queue::state::plan::{PAGE, Position, Query};
-use crate::queue::table::{FirstParked, LineRead};
+use crate::queue::state::plan::{PAGE, Position};
+use crate::queue::table::{FirstParked, LineRead, Query};
 use crate::queue::types::error::Error;
 use crate::queue::types::run::Run;
 use crate::routes::RouteError;
@@ -35,7 +35,7 @@ impl QueuePartition {
         &self,
         read: impl FnOnce(&Rows) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, Error> {
-        let core = &self.env.core;
+        let core = &self.core;
         let (id, version, first) = self
             .read_state(|queue| (queue.parking().id(), queue.parking().version(), queue.parking().first()))?;
         let stored = tokio::time::timeout(core.config.forward_timeout, self.shard.wait_until_stored(version));

@@ -125,24 +125,17 @@ impl QueueManager {
         source: &Facts,
         rules: Option<Rules>,
     ) -> Result<(), Error> {
-        let archive = (!source.resolved.archive).then_some(false);
+        // Dead letters are kept until an operator replays or purges them.
+        let (retention, archive) = (Some(Retention::Unlimited), (!source.resolved.archive).then_some(false));
         let is_awaiting = self.read_controller(|state| {
-            state
-                .topics()
-                .get(&source.name)
-                .is_some_and(|topic| state.awaiting_replicas().contains(&topic.id))
+            state.topics().get(&source.name).is_some_and(|of| state.awaiting_replicas().contains(&of.id))
         })?;
         let create = CreateTopic {
             name: name.clone(),
             partition_count: 1,
             // With 0, it gets further replicas together with its source.
             replication_factor: if is_awaiting { 0 } else { source.replicas as u32 },
-            // Dead letters are kept until an operator replays or purges them.
-            config: TopicSettings {
-                retention: Some(Retention::Unlimited),
-                archive,
-                ..TopicSettings::default()
-            },
+            config: TopicSettings { retention, archive, ..TopicSettings::default() },
             labels: rules.map(|rules| rules.labels).unwrap_or_default(),
             validate_only: false,
         };

@@ -199,14 +199,14 @@ pub(super) fn write(
         }
         add(header::AT, death.at.to_string());
     }
-    if let Some(at) = parts.and_then(|parts| parts.deliver_at_ms) {
-        add(header::DELIVER_AT, at.to_string());
-    }
-    if let Some(at) = parts.and_then(|parts| parts.expire_at_ms) {
-        add(header::EXPIRE_AT, at.to_string());
-    }
-    if let Some(first) = state.first_delivery {
-        add(header::FIRST_DELIVERY, first.to_string());
+    let (due, expiry) = parts.map(|parts| (parts.deliver_at_ms, parts.expire_at_ms)).unwrap_or_default();
+    let times = [
+        (header::DELIVER_AT, due),
+        (header::EXPIRE_AT, expiry),
+        (header::FIRST_DELIVERY, state.first_delivery),
+    ];
+    for (name, time) in times.into_iter().filter_map(|(name, time)| Some((name, time?))) {
+        add(name, time.to_string());
     }
     if let Some(context) = traceparent.and_then(|header| Carried::read(header).context()) {
         add(header::TRACE_ID, context.trace.to_string());

@@ -199,7 +199,7 @@ impl QueueManager {
         let source =
             self.serving_routes()?.topics.get(topic).and_then(|topic| Some(topic.partitions.first()?.shard));
         let policy = match source {
-            Some(shard) => self.policy_of(group, shard).await?.unwrap_or_default(),
+            Some(shard) => self.definition_of(group, shard).await?.unwrap_or_default().policy,
             // The topic was deleted, but its dead letters may still exist.
             None => Policy::default(),
         };
@@ -238,8 +238,8 @@ impl QueueManager {
         let mut page = self.scan_letters((&place, &shard), (&owner, true), list).await?;
         let queue = self.serve(id, &owner).await?;
         let offsets = page.letters.iter().map(|letter| letter.stored_offset).collect();
-        let unsettled = queue.unsettled_among(offsets).await?;
-        page.letters.retain(|letter| unsettled.contains(&letter.stored_offset));
+        let mut standings = queue.standings(offsets).await?.into_iter();
+        page.letters.retain(|_| standings.next().is_some_and(|standing| !standing.is_settled()));
         Ok(page)
     }
 
@@ -333,10 +333,8 @@ impl QueueManager {
 
 /// Whether a name is `SOURCE.GROUP.dlq` for some group.
 fn is_default_name(name: &TopicName, source: &TopicName) -> bool {
-    name.as_str()
-        .strip_prefix(source.as_str())
-        .and_then(|rest| rest.strip_prefix('.')?.strip_suffix(".dlq"))
-        .is_some()
+    let rest = name.as_str().strip_prefix(source.as_str());
+    rest.and_then(|rest| rest.strip_prefix('.')?.strip_suffix(".dlq")).is_some()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 use crate::context::Context;
 use crate::core::of_queues;
 use crate::queue::QueueManager;
-use crate::queue::admin::jobs::{JobSelection, JobSelector};
+use crate::queue::admin::jobs::JobSelection;
 use crate::queue::partition::{configure, read_queue};
 use crate::queue::types::error::Error;
 use crate::queue::types::names::{LETTERS_GROUP, PARTITION, letters_group};
@@ -62,14 +62,8 @@ impl QueueManager {
         if offsets.is_empty() {
             return Ok(());
         }
-        let mut jobs = JobSelection {
-            group,
-            topic,
-            target: JobSelector::Offsets(offsets.iter().map(|offset| (PARTITION, *offset)).collect()),
-            validate_only: false,
-            revoke_leases: true,
-            page_token: String::new(),
-        };
+        let positions = offsets.iter().map(|offset| (PARTITION, *offset)).collect();
+        let mut jobs = JobSelection { revoke_leases: true, ..JobSelection::at(group, topic, positions) };
         loop {
             jobs.page_token = self.cancel_records(&Context::internal(), &jobs).await?.next_page_token;
             if jobs.page_token.is_empty() {

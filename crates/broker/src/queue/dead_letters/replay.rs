@@ -155,15 +155,8 @@ impl QueueManager {
         };
         let from = offsets.iter().copied().min().unwrap_or(Offset(0));
         let below = offsets.iter().copied().max().map(Offset::next);
-        let mut list = ListLetters {
-            group: Some(group),
-            topic: Some(topic),
-            filter,
-            offsets,
-            page_size,
-            from,
-            below: None,
-        };
+        let (group, topic) = (Some(group), Some(topic));
+        let mut list = ListLetters { group, topic, filter, offsets, page_size, from, below: None };
         if let Some(shard) = shard {
             self.permit_letters(context, shard, access)?;
             // Exclude records that are dead-lettered during the run. This request also validates the filter.
@@ -343,46 +336,40 @@ impl LetterRun {
         // Wait for an unavailable partition once per page, not once per dead letter.
         let mut unavailable: BTreeMap<ShardId, String> = BTreeMap::new();
         let filter = self.filter();
-        let is_excluded =
-            |record: &[u8], timestamp| filter.as_ref().is_some_and(|it| !it.matches(record, timestamp));
         for letter in letters {
-            let shard = match self.destination(letter).await {
-                Ok(Some(shard)) => shard,
-                other => {
-                    self.fail(
-                        other.map_or_else(|error| error.to_string(), |_| self.missing_record_reason(letter)),
-                        1,
-                    );
-                    continue;
-                }
-            };
-            if let Some(cause) = unavailable.get(&shard) {
-                self.fail(cause.clone(), 1);
-                continue;
+            match self.republish_one(letter, filter.as_ref(), &mut unavailable).await {
+                Ok(()) => handled.push(letter.stored_offset),
+                Err(cause) => self.fail(cause, 1),
             }
-            let appended = match self.record_of(letter).await {
-                Ok(Some(record)) if is_excluded(&record, letter.timestamp) => {
-                    self.fail(EXCLUDED.to_owned(), 1);
-                    continue;
-                }
-                Ok(Some(record)) => self.manager.call(append(letter, shard, record)).await,
-                Ok(None) => {
-                    self.fail(NO_COPY.to_owned(), 1);
-                    continue;
-                }
-                Err(error) => Err(error),
-            };
-            let Err(error) = appended else {
-                handled.push(letter.stored_offset);
-                continue;
-            };
-            tracing::warn!(topic = %letter.topic, %error, "a dead letter cannot be republished");
-            if error.is_redirect() || error.describe().outcome_unknown {
-                unavailable.insert(shard, error.to_string());
-            }
-            self.fail(error.to_string(), 1);
         }
         handled
+    }
+
+    async fn republish_one(
+        &self,
+        letter: &DeadLetter,
+        filter: Option<&Filter>,
+        unavailable: &mut BTreeMap<ShardId, String>,
+    ) -> Result<(), String> {
+        let shard = self.destination(letter).await.map_err(|error| error.to_string())?;
+        let shard = shard.ok_or_else(|| self.missing_record_reason(letter))?;
+        if let Some(cause) = unavailable.get(&shard) {
+            return Err(cause.clone());
+        }
+        let appended = match self.record_of(letter).await {
+            Ok(Some(record)) if filter.is_some_and(|of| !of.matches(&record, letter.timestamp)) => {
+                return Err(EXCLUDED.to_owned());
+            }
+            Ok(Some(record)) => self.manager.call(append(letter, shard, record)).await,
+            Ok(None) => return Err(NO_COPY.to_owned()),
+            Err(error) => Err(error),
+        };
+        let Err(error) = appended else { return Ok(()) };
+        tracing::warn!(topic = %letter.topic, %error, "a dead letter cannot be republished");
+        if error.is_redirect() || error.describe().outcome_unknown {
+            unavailable.insert(shard, error.to_string());
+        }
+        Err(error.to_string())
     }
 
     /// The current filter of the group whose dead letters are selected.
@@ -416,11 +403,6 @@ fn append(letter: &DeadLetter, shard: ShardId, record: Bytes) -> AppendOnce {
     for number in [letter.stored_offset.get(), letter.at as u64, letter.topic_id.get(), letter.offset.get()] {
         hash.update(&number.to_be_bytes());
     }
-    let once = UniqueRecord {
-        id: hash.digest128(),
-        timestamp: letter.timestamp,
-        record,
-        schema_id: letter.schema_id,
-    };
-    AppendOnce { shard, records: vec![once] }
+    let DeadLetter { timestamp, schema_id, .. } = *letter;
+    AppendOnce { shard, records: vec![UniqueRecord { id: hash.digest128(), timestamp, record, schema_id }] }
 }

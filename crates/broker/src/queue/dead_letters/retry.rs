@@ -3,7 +3,7 @@
 use super::replay::{LetterSelection, ReplayTo};
 use crate::context::Context;
 use crate::forward::RequestError;
-use crate::queue::admin::jobs::{Due, JobSelection, JobSelector, JobState};
+use crate::queue::admin::jobs::{Due, JobSelection, JobState};
 use crate::queue::{Error, QueueManager};
 use flotilla_types::{Failure, GroupId, Offset, PartitionId, Reason, TopicName};
 use std::sync::Arc;
@@ -23,71 +23,43 @@ impl QueueManager {
         topic: &TopicName,
         position: (PartitionId, Offset),
     ) -> Result<JobState, Error> {
-        let refuse = |reason, why: &str| {
-            let (partition, offset) = position;
-            Err(Error::remote(Failure::new(
-                reason,
-                format!("cannot retry job {topic}/{partition}@{offset}: {why}"),
-            )))
-        };
         let started = self.clock.monotonic();
-        loop {
+        let (state, why) = loop {
             let state = self.get_job(context, group, topic, position).await?.state;
             self.recheck(context)?;
             let is_retried = match state {
                 JobState::Waiting => true,
                 JobState::Delayed | JobState::Retrying => {
-                    self.run_now(context, group, topic, position).await?
+                    let job = JobSelection::at(group.clone(), topic.clone(), vec![position]);
+                    let page = self.reschedule_jobs(context, &job, Due::After(Duration::ZERO)).await?;
+                    page.rescheduled + page.leased > 0
                 }
                 JobState::Dead | JobState::Expired | JobState::Settled | JobState::Deleted => {
                     match self.replay_job(context, group, topic, position).await? {
                         Ok(is_found) => is_found,
-                        Err(why) => return refuse(Reason::InvalidArgument, &why),
+                        Err(why) => break (state, why),
                     }
                 }
-                JobState::Unknown => return refuse(Reason::NotFound, "there is no job at this address"),
-                JobState::Running => {
-                    return refuse(Reason::InvalidArgument, "it is running; wait for its result");
-                }
+                JobState::Unknown => break (state, "there is no job at this address".to_owned()),
+                JobState::Running => break (state, "it is running; wait for its result".to_owned()),
                 JobState::Uncommitted => {
-                    return refuse(Reason::InvalidArgument, "its transaction is open; wait for the commit");
+                    break (state, "its transaction is open; wait for the commit".to_owned());
                 }
                 JobState::Cancelled | JobState::Finished | JobState::Skipped => {
-                    return refuse(
-                        Reason::InvalidArgument,
-                        &format!("it is {}; send it again", state.name()),
-                    );
+                    break (state, format!("it is {}; send it again", state.name()));
                 }
             };
             if is_retried {
                 return Ok(state);
             }
             if self.clock.monotonic().since(started) >= LETTER_TIMEOUT {
-                let why = format!("it is {}, and has no dead letter; send it again", state.name());
-                return refuse(Reason::InvalidArgument, &why);
+                break (state, format!("it is {}, and has no dead letter; send it again", state.name()));
             }
             tokio::time::sleep(BACKOFF).await;
-        }
-    }
-
-    /// Returns false if the job's state has changed.
-    async fn run_now(
-        &self,
-        context: &Context,
-        group: &GroupId,
-        topic: &TopicName,
-        position: (PartitionId, Offset),
-    ) -> Result<bool, Error> {
-        let job = JobSelection {
-            group: group.clone(),
-            topic: topic.clone(),
-            target: JobSelector::Offsets(vec![position]),
-            validate_only: false,
-            revoke_leases: false,
-            page_token: String::new(),
         };
-        let page = self.reschedule_jobs(context, &job, Due::After(Duration::ZERO)).await?;
-        Ok(page.rescheduled + page.leased > 0)
+        let reason = if state == JobState::Unknown { Reason::NotFound } else { Reason::InvalidArgument };
+        let message = format!("cannot retry job {topic}/{}@{}: {why}", position.0, position.1);
+        Err(Error::remote(Failure::new(reason, message)))
     }
 
     /// Returns whether the job had a dead letter, or why it cannot be replayed.

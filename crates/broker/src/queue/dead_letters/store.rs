@@ -14,8 +14,7 @@ use crate::queue::types::names::letters_group;
 use crate::queue::types::stack;
 use crate::telemetry::metrics::CauseLabel;
 use flotilla_machine::queue::{Record, Settlement};
-use flotilla_types::topic::KeyHash;
-use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, correlation_of};
+use flotilla_types::trace::{CONVERSATION_ID, Carried, correlation_of};
 use flotilla_types::{Offset, limits, record};
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,19 +94,17 @@ impl QueueManager {
         // Creates the group that keeps retention by time from removing the letters.
         self.call(Finish { group: letters_group()?, shard, offsets: Vec::new() }).await?;
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
-        let partitions = self
-            .routes()
-            .topics
-            .get(&queue.place.topic)
-            .map(|topic| (topic.resolved.partitioner, topic.partitions.len() as u32));
-        let partitions = partitions.filter(|_| policy.order_by_key);
+        let partitions = self.topic_route(&queue.place.topic).ok().filter(|_| policy.order_by_key);
+        let partitions = partitions.map(|topic| (topic.resolved.partitioner, topic.partitions.len() as u32));
         for (offset, state) in &dead {
             // The next record would be read and copied only to be left out.
             if bytes >= BATCH_BYTES {
                 break;
             }
             let original = queue.original(*offset).await?;
-            let source = queue.source(*offset, partitions);
+            let TopicPartition { ref topic, topic_id, partition } = queue.place;
+            let source =
+                Source { topic, topic_id, partition, offset: *offset, group: &queue.group, partitions };
             let fits = original
                 .as_ref()
                 .is_none_or(|original| original.record.len() + HEADERS_BYTES <= limits::BODY_MAX_BYTES);
@@ -137,37 +134,25 @@ impl QueueManager {
 }
 
 impl QueuePartition {
-    fn source(&self, offset: Offset, partitions: Option<(KeyHash, u32)>) -> Source<'_> {
-        let TopicPartition { topic, topic_id, partition } = &self.place;
-        Source { topic, topic_id: *topic_id, partition: *partition, offset, group: &self.group, partitions }
-    }
-
     /// Records the metrics, log events and spans of stored dead letters.
     fn record_dead_letters(&self, stored: &[(Offset, Record)], letters: &[UniqueRecord]) {
-        let now = self.env.clock.monotonic();
+        let now = self.core.clock.monotonic();
         for ((offset, state), letter) in stored.iter().zip(letters) {
             let Some(death) = &state.dead else { continue };
             let cause = death.cause.name();
-            self.env.core.metrics.queue_dead_letters.get_or_create(&CauseLabel { cause }).inc();
+            self.core.metrics.queue_dead_letters.get_or_create(&CauseLabel { cause }).inc();
             let correlation_id = correlation_of(&letter.record);
             tracing::info!(group = %self.group, topic = %self.place.topic, partition = %self.place.partition,
                 %offset, cause, failures = state.failures, correlation_id, "record dead-lettered");
             let parts = record::Parts::read(&letter.record).ok();
             let context = parts.and_then(|parts| Carried::read(parts.traceparent?).context());
-            let Some(started) = context.and_then(|context| self.env.core.tracer.begin(Some(context), 0.0))
-            else {
-                continue;
-            };
-            let name = format!("dead-letter {}", self.place.topic);
-            let span = self.env.core.span(name, SpanKind::Internal, started.place, (now, now));
-            let span = self
-                .annotate(span, *offset)
-                .with("messaging.operation.name", "dead-letter")
+            let Some(span) = self.span("dead-letter", (context, *offset), (now, now)) else { continue };
+            let span = span
                 .with_some(CONVERSATION_ID, correlation_id)
                 .with("messaging.flotilla.cause", cause)
                 .with("messaging.flotilla.reason", stack::split(&death.reason).0.to_owned())
                 .with("messaging.flotilla.attempt", state.failures);
-            self.env.core.tracer.record(span);
+            self.core.tracer.record(span);
         }
     }
 }

@@ -43,7 +43,7 @@ impl QueuePartition {
             return;
         };
         let (proposal, queue) = (self.submit(vec![settlement]), Arc::clone(self));
-        self.env.core.background.spawn(async move {
+        self.core.background.spawn(async move {
             tokio::select! {
                 biased;
                 _ = used => {}
@@ -68,7 +68,7 @@ impl QueuePartition {
             let _delivering = self.delivery_lock.lock().await;
             let Some(records) = self.lock().withhold_unused(lease, self.is_current()) else { return };
             if !records.is_empty() {
-                self.env.core.metrics.queue_leases_ahead_unused.inc_by(records.len() as u64);
+                self.core.metrics.queue_leases_ahead_unused.inc_by(records.len() as u64);
                 self.release_unsent(lease.holder, lease.delivered_at, records);
             }
         }

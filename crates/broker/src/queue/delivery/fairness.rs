@@ -7,7 +7,6 @@
 
 use crate::forward::{Wire, declare_request};
 use crate::queue::QueueManager;
-use crate::queue::manager::routing::Leaders;
 use crate::queue::table::Holder;
 use crate::queue::types::request::Side;
 use flotilla_types::{GroupId, ShardId};
@@ -29,11 +28,15 @@ declare_request! {
     struct GetTenants { group: GroupId, shards: Vec<ShardId>, side: Side, holder: Option<Holder> }
     wire: Wire::queue("Tenants", "Tenants"),
     handle: |GetTenants { group, shards, side, holder }, queues: &QueueManager| -> Vec<Waiting> {
-        let mut found = Vec::new();
-        for queue in queues.with_records(&group, shards, side, holder).await {
+        let (mut found, mut shards) = (Vec::<Waiting>::new(), shards.into_iter());
+        while let Some((queue, _)) = queues.next_with_records(&group, &mut shards, side, holder).await {
             let (now, table) = (queue.now(), queue.table());
             let next = table.next_tenants(holder, side, TENANTS_MAX + 1, now);
             found.extend(next.map(|(priority, tenants)| (priority, tenants, table.deliveries)));
+            // One such partition decides the comparison, unless another outranks it.
+            if table.settings().priority_by.is_none() && found.last().is_some_and(|last| last.1.len() > TENANTS_MAX) {
+                break;
+            }
         }
         Ok(found)
     }
@@ -50,7 +53,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    fn of(waiting: &[Waiting]) -> Self {
+    pub(super) fn of(waiting: &[Waiting]) -> Self {
         let priority = waiting.iter().map(|(priority, ..)| *priority).max().unwrap_or(0);
         let mut counts = BTreeMap::<u64, u32>::new();
         for (_, tenants, _) in waiting.iter().filter(|(other, ..)| *other == priority) {
@@ -81,29 +84,10 @@ impl Spread {
 }
 
 impl QueueManager {
-    /// Whether a recent comparison found that.
+    /// Whether a recent comparison found the tenants in equally many partitions.
     pub(super) fn is_spread_evenly(&self, group: &GroupId) -> bool {
         let (now, mut even) = (self.clock.monotonic(), self.local.even_groups.lock());
         even.retain(|_, at| now.since(*at) < EVEN_FOR);
         even.contains_key(group)
-    }
-
-    #[crate::boxed]
-    pub(super) async fn spread(
-        &self,
-        group: &GroupId,
-        leaders: Leaders,
-        side: Side,
-        holder: Option<Holder>,
-    ) -> Spread {
-        if self.is_spread_evenly(group) || leaders.values().map(Vec::len).sum::<usize>() < 2 {
-            return Spread::default();
-        }
-        let request = |shards| GetTenants { group: group.clone(), shards, side, holder };
-        let spread = Spread::of(&self.query_leaders(group, leaders, request).await.concat());
-        if spread.partitions.is_empty() {
-            self.local.even_groups.lock().insert(group.clone(), self.clock.monotonic());
-        }
-        spread
     }
 }

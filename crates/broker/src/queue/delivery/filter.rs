@@ -84,7 +84,7 @@ impl QueuePartition {
                 ranges: chunk.to_vec(),
                 now: self.now(),
             };
-            let outcome = configure(&self.env.core, &self.shard, command).await?;
+            let outcome = configure(&self.core, &self.shard, command).await?;
             has_skipped |= matches!(outcome, Outcome::Skipped { records: 1.. });
         }
         Ok(has_skipped)

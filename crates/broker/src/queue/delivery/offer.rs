@@ -13,7 +13,7 @@ use crate::queue::types::request::{Delivery, ReleaseUnsent};
 use crate::queue::types::worker::Worker;
 use flotilla_machine::queue::Settlement;
 use flotilla_types::error::Describe;
-use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext};
+use flotilla_types::trace::{CONVERSATION_ID, TraceContext};
 use flotilla_types::{Action, LogIndex, Offset, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -114,7 +114,7 @@ impl Offer {
         self.holder = Some(worker.holder);
         let mut state = self.queue.lock();
         if let Some(lease) = state.take_ahead(worker, &self.unsent, self.period.1) {
-            self.queue.env.core.metrics.queue_leases_ahead.inc_by(self.unsent.len() as u64);
+            self.queue.core.metrics.queue_leases_ahead.inc_by(self.unsent.len() as u64);
             self.period = (lease.delivered_at, lease.until);
             self.deliveries.iter_mut().for_each(|delivery| delivery.lease_expires = lease.until);
             return;
@@ -228,26 +228,19 @@ impl QueuePartition {
     /// could start the span before its parent. `queue_ms` is then estimated from the append time.
     fn trace_deliveries(&self, sampled: &[Sampled]) {
         for record in sampled {
-            let Some(started) = self.env.core.tracer.begin(Some(record.parent), 0.0) else { continue };
-            let now = self.env.clock.monotonic();
-            let committed = self.env.log.reader.deliveries.committed(self.shard.id(), record.base_offset);
+            let now = self.core.clock.monotonic();
+            let committed = self.log.reader.deliveries.committed(self.shard.id(), record.base_offset);
             let waited = match committed {
                 Some(committed) => now.since(committed).as_millis() as u64,
-                None => self.env.clock.wall().saturating_sub(record.append_time).max(0).unsigned_abs(),
+                None => self.core.clock.wall().saturating_sub(record.append_time).max(0).unsigned_abs(),
             };
-            let since = committed.unwrap_or(now);
-            let name = format!("deliver {}", self.place.topic);
-            let span = self
-                .env
-                .core
-                .span(name, SpanKind::Internal, started.place, (since, now))
-                .with("messaging.operation.name", "deliver");
-            let span = self
-                .annotate(span, record.offset)
+            let (of, times) = ((Some(record.parent), record.offset), (committed.unwrap_or(now), now));
+            let Some(span) = self.span("deliver", of, times) else { continue };
+            let span = span
                 .with_some(CONVERSATION_ID, record.correlation_id.clone())
                 .with("messaging.flotilla.attempt", record.attempt)
                 .with("messaging.flotilla.queue_ms", waited);
-            self.env.core.tracer.record(span);
+            self.core.tracer.record(span);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Compares the next jobs of a worker's partitions, also across nodes. A partition delivers only the jobs that no other
 //! one outranks. This costs a request to each other leader per delivery, in groups with priorities.
 
-use super::fairness::Spread;
+use super::fairness::{GetTenants, Spread};
 use crate::forward::{Component, Request, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::Leaders;
@@ -32,10 +32,9 @@ declare_request! {
     struct GetPriorities { group: GroupId, shards: Vec<ShardId>, side: Side, holder: Option<Holder> }
     wire: Wire::queue("Priorities", "Priorities"),
     handle: |GetPriorities { group, shards, side, holder }, queues: &QueueManager| -> Vec<(ShardId, u8)> {
-        let mut found = Vec::new();
-        for queue in queues.with_records(&group, shards, side, holder).await {
-            let now = queue.now();
-            found.extend(queue.table().top_priority(holder, side, now).map(|priority| (queue.id(), priority)));
+        let (mut found, mut shards) = (Vec::new(), shards.into_iter());
+        while let Some((queue, priority)) = queues.next_with_records(&group, &mut shards, side, holder).await {
+            found.push((queue.id(), priority));
         }
         Ok(found)
     }
@@ -53,10 +52,6 @@ pub(super) struct Turn<T> {
 }
 
 impl Priorities {
-    pub fn best(&self) -> Option<u8> {
-        self.next.values().copied().max()
-    }
-
     /// The order in which streams, pulls and share sessions ask for their next job: by priority, then an isolated job for
     /// which the worker is free, then in rotation from `first` on.
     pub(super) fn turns<T, S: AsRef<[ShardId]>>(
@@ -74,7 +69,7 @@ impl Priorities {
         sources.sort_by_cached_key(|source| (Reverse(best_of(&self, shards(source))), !has_isolated(source)));
         let turn = |source| {
             let own = shards(&source).as_ref().iter().filter_map(|shard| self.next.remove(shard)).max();
-            let min_priority = self.best().unwrap_or(0).max(self.floor);
+            let min_priority = self.next.values().copied().fold(self.floor, u8::max);
             let is_outranked = own.is_some_and(|own| own < min_priority);
             let (left_out, of_tenants) =
                 shards(&source).as_ref().first().map(|id| spread.draw(*id)).unwrap_or_default();
@@ -85,23 +80,35 @@ impl Priorities {
 }
 
 impl QueueManager {
+    /// Compares the next jobs of these partitions by priority, by tenant, or both.
     #[crate::boxed]
-    pub(in crate::queue) async fn priorities(
+    pub(super) async fn compare(
         &self,
         group: &GroupId,
         leaders: Leaders,
+        (by_priority, by_tenant): (bool, bool),
         side: Side,
         holder: Option<Holder>,
-    ) -> Priorities {
-        let request = |shards| GetPriorities { group: group.clone(), shards, side, holder };
-        let next: BTreeMap<_, _> =
-            self.query_leaders(group, leaders, request).await.into_iter().flatten().collect();
-        let is_limited = self.queue_record(group).definition.settings.max_rate.is_some();
-        Priorities { floor: next.values().copied().max().filter(|_| is_limited).unwrap_or(0), next }
+    ) -> (Priorities, Spread) {
+        let (mut priorities, mut spread) = <(Priorities, Spread)>::default();
+        if by_priority {
+            let request = |shards| GetPriorities { group: group.clone(), shards, side, holder };
+            priorities.next.extend(self.query_leaders(group, leaders.clone(), request).await.concat());
+            let is_limited = self.queue_record(group).definition.settings.max_rate.is_some();
+            priorities.floor = priorities.next.values().copied().max().filter(|_| is_limited).unwrap_or(0);
+        }
+        if by_tenant && !self.is_spread_evenly(group) && leaders.values().map(Vec::len).sum::<usize>() > 1 {
+            let request = |shards| GetTenants { group: group.clone(), shards, side, holder };
+            spread = Spread::of(&self.query_leaders(group, leaders, request).await.concat());
+            if spread == Spread::default() {
+                self.local.even_groups.lock().insert(group.clone(), self.clock.monotonic());
+            }
+        }
+        (priorities, spread)
     }
 
     /// The responses of the leaders that respond in time.
-    pub(super) async fn query_leaders<R: Request<Component = Self>>(
+    async fn query_leaders<R: Request<Component = Self>>(
         &self,
         group: &GroupId,
         leaders: Leaders,
@@ -127,30 +134,26 @@ impl QueueManager {
         responses
     }
 
-    /// Those of the partitions that have a job now and, with a `holder`, a stream of that worker. The rate limit is
-    /// ignored, because it applies to all of them.
-    pub(super) async fn with_records(
+    /// The next of the partitions that has a job now and, with a `holder`, a stream of that worker, and the job's priority.
+    /// The rate limit is ignored, because it applies to all of them.
+    pub(super) async fn next_with_records(
         &self,
         group: &GroupId,
-        shards: Vec<ShardId>,
+        shards: &mut std::vec::IntoIter<ShardId>,
         side: Side,
         holder: Option<Holder>,
-    ) -> Vec<Arc<QueuePartition>> {
-        let mut found = Vec::new();
+    ) -> Option<(Arc<QueuePartition>, u8)> {
         for shard in shards {
             // The delivery reports the error of a partition.
             if let Ok(queue) = self.serve(shard, group).await
                 && holder.is_none_or(|holder| queue.table().has_stream(holder))
-                && self
-                    .has_ready(&queue, side, || {
-                        queue.lock().admit_poll(side) || queue.lock().paused_until().is_none()
-                    })
-                    .await
-                    == Ok(true)
+                && self.has_records(&queue, side, true).await == Ok(true)
             {
-                found.push(queue);
+                let priority = queue.table().top_priority(holder, side, self.clock.wall());
+                let Some(priority) = priority else { continue };
+                return Some((queue, priority));
             }
         }
-        found
+        None
     }
 }

@@ -18,6 +18,7 @@ use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::read_queue;
 use crate::queue::partition::watch::CHECK_INTERVAL;
 use crate::queue::state::leases::checked_lease;
+use crate::queue::table::Acquire;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{
@@ -74,27 +75,6 @@ declare_request! {
     }
     wire: Wire::queue("Take", "Taken"),
     handle: |request, queues: &QueueManager| -> Vec<Delivery> { queues.take_here(request).await }
-}
-
-/// Releases the leases of a request when it is dropped, unless the response has arrived.
-struct Unanswered<'a> {
-    manager: &'a QueueManager,
-    request: Option<Take>,
-}
-
-impl Drop for Unanswered<'_> {
-    fn drop(&mut self) {
-        if let Some(Take { group, shards, holder: Some(holder), .. }) = self.request.take() {
-            let requests = shards.into_iter().map(|shard| ReleaseUnsent {
-                group: group.clone(),
-                shard,
-                holder,
-                only: None,
-            });
-            self.manager.local.unsent.lock().extend(requests);
-            self.manager.local.maintenance.notify_one();
-        }
-    }
 }
 
 impl QueueManager {
@@ -167,14 +147,12 @@ impl QueueManager {
         pull: &Pull,
         (records, must_exist): (usize, bool),
     ) -> Result<Vec<Delivery>, Error> {
-        let (mut priorities, mut spread) = (Priorities::default(), Spread::default());
         let settings = self.queue_record(&pull.group).definition.settings;
-        if leaders.len() > 1 && settings.priority_by.is_some() {
-            priorities = self.priorities(&pull.group, leaders.clone(), pull.side, None).await;
-        }
-        if settings.fair_by.is_some() {
-            spread = self.spread(&pull.group, leaders.clone(), pull.side, None).await;
-        }
+        let (priorities, spread) =
+            match (leaders.len() > 1 && settings.priority_by.is_some(), settings.fair_by.is_some()) {
+                (false, false) => Default::default(),
+                by => self.compare(&pull.group, leaders.clone(), by, pull.side, None).await,
+            };
         let mut nodes: Vec<NodeId> = leaders.keys().copied().collect();
         nodes.rotate_left(self.random.below(leaders.len() as u64) as usize);
         // The turns of tenants assume that all partitions are visited equally often.
@@ -194,7 +172,7 @@ impl QueueManager {
             let first = self.random.below(shards.len() as u64) as usize;
             shards.rotate_left(first);
             let take = Take {
-                holder: Some(self.random.bits()),
+                holder: None,
                 worker: context.client.to_string(),
                 min_priority,
                 spread: spread.clone(),
@@ -223,14 +201,23 @@ impl QueueManager {
         overloaded.map_or(answer, Err)
     }
 
-    async fn send_take(&self, node: NodeId, take: Take) -> Result<Vec<Delivery>, Error> {
-        let mut unanswered = Unanswered { manager: self, request: Some(take.clone()) };
+    async fn send_take(&self, node: NodeId, mut take: Take) -> Result<Vec<Delivery>, Error> {
+        let holder = *take.holder.insert(self.random.bits());
+        // The leases are released unless the response arrives.
+        let unanswered =
+            scopeguard::guard((take.group.clone(), take.shards.clone()), move |(group, shards)| {
+                let release = |shard| ReleaseUnsent { group: group.clone(), shard, holder, only: None };
+                self.local.unsent.lock().extend(shards.into_iter().map(release));
+                self.local.maintenance.notify_one();
+            });
         let deadline = self.clock.monotonic().plus(self.peers.timeout);
         let taken = self.send(node, take).await.map_err(|error| match self.too_busy(node, deadline) {
             Some(busy) if node != self.info.id => Error::remote(Failure { outcome_unknown: true, ..busy }),
             _ => error,
         });
-        unanswered.request.take_if(|_| !taken.as_ref().is_err_and(|error| error.describe().outcome_unknown));
+        if !taken.as_ref().is_err_and(|error| error.describe().outcome_unknown) {
+            scopeguard::ScopeGuard::into_inner(unanswered);
+        }
         taken
     }
 
@@ -269,13 +256,7 @@ impl QueueManager {
         group: &GroupId,
         deliveries: Vec<Delivery>,
     ) -> Result<(), Error> {
-        let release = |Delivery { id, .. }| Settlement {
-            id,
-            outcome: crate::queue::Outcome::Release,
-            delay: None,
-            reason: String::new(),
-            unprocessed: true,
-        };
+        let release = |Delivery { id, .. }| Settlement::unsent(id);
         self.settle(None, group, deliveries.into_iter().map(release).collect()).await.map(drop)
     }
 
@@ -288,9 +269,8 @@ impl QueueManager {
         };
         let mut priorities = Priorities::default();
         if take.shards.len() > 1 && take.shards.iter().find_map(has_priorities) == Some(true) {
-            priorities = self
-                .priorities(group, Leaders::from([(self.info.id, take.shards.clone())]), side, None)
-                .await;
+            let own = Leaders::from([(self.info.id, take.shards.clone())]);
+            (priorities, _) = self.compare(group, own, (true, false), side, None).await;
         }
         let has_isolated = |shard: &ShardId| {
             self.local.current(*shard, group).is_some_and(|queue| queue.table().has_isolated(side))
@@ -304,20 +284,14 @@ impl QueueManager {
             if count >= records || (count > 0 && size + RECORD_ENCODED_MAX > take.bytes) {
                 break;
             }
-            let request = AcquireRequest {
-                holder,
-                records: records - count,
-                bytes: take.bytes - size,
-                allow_oversized: count == 0,
-                is_idle: count == 0,
-                stream: None,
-                lease: take.lease,
-                min_priority: take.min_priority.max(min_priority),
-                left_out,
-                options: StreamOptions { side, ..StreamOptions::default() },
-            };
+            let (is_idle, min_priority) = (count == 0, take.min_priority.max(min_priority));
+            let options = StreamOptions { side, ..StreamOptions::default() };
+            let acquire =
+                Acquire { holder, records: records - count, is_idle, min_priority, left_out, options };
+            let (bytes, lease) = (take.bytes - size, take.lease);
+            let request = AcquireRequest { acquire, bytes, allow_oversized: is_idle, stream: None, lease };
             let offered = async {
-                let queue = self.pulled_partition(shard, group, take.must_exist).await?;
+                let queue = self.open_partition(shard, group, take.must_exist).await?;
                 queue.lock().pullers.record(&take.worker, self.clock.monotonic());
                 if queue.lock().is_idle(CHECK_INTERVAL) {
                     return Ok((Offer::new(&queue, &[], (0, 0)), queue));

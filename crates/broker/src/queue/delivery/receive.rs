@@ -131,7 +131,7 @@ impl QueueManager {
             let located = self.locate_soon(&routes, topic, *partition, None).await?;
             let shard = located.shard.id();
             let (must_exist, filter) = (open.options.require_group, open.filter.as_ref());
-            created_group |= self.ensure_filtered_group(shard, &open.group, must_exist, filter).await?;
+            created_group |= self.ensure_group(shard, &open.group, must_exist, filter).await?;
             let queue = self.serve(shard, &open.group).await?;
             if let Err(mismatch) = queue
                 .read_state(|state| check_requested(&open.group, state.settings(), filter))

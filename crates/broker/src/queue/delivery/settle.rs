@@ -12,7 +12,7 @@ use crate::queue::types::request::{Outcome, Settlement};
 use crate::telemetry::metrics;
 use flotilla_machine::queue::Refusal;
 use flotilla_types::error::Describe;
-use flotilla_types::trace::{SpanKind, TraceContext};
+use flotilla_types::trace::TraceContext;
 use flotilla_types::{
     Failure, GroupId, LogIndex, Monotonic, Offset, Permission, Resource, ShardId, TransactionalId,
 };
@@ -192,21 +192,12 @@ impl QueuePartition {
         (begun, trace): (Monotonic, Option<TraceContext>),
         transaction: Option<&TransactionalId>,
     ) {
-        let Some(above) = trace else { return };
-        let Some(begun_span) = self.env.core.tracer.begin(Some(above), 0.0) else { return };
-        let times = (begun, self.env.clock.monotonic());
-        let span = self.env.core.span(
-            format!("ack {}", self.place.topic),
-            SpanKind::Internal,
-            begun_span.place,
-            times,
-        );
-        let span = self
-            .annotate(span, id.offset)
-            .with("messaging.operation.name", "ack")
+        let start = |_| self.span("ack", (trace, id.offset), (begun, self.core.clock.monotonic()));
+        let Some(span) = trace.and_then(start) else { return };
+        let span = span
             .with("messaging.flotilla.outcome", outcome.name())
             .with_some("messaging.flotilla.transactional_id", transaction.map(ToString::to_string));
-        self.env.core.tracer.record(match settled {
+        self.core.tracer.record(match settled {
             Ok(_) => span,
             Err(error) => span.failed(error.describe().reason.name(), error.to_string()),
         });

@@ -15,13 +15,13 @@ use crate::forward::{RequestError, Retry, Wire, declare_request};
 use crate::groups::Holder;
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::PartitionLeader;
-use crate::queue::partition::{QueuePartition, await_applied};
+use crate::queue::partition::{QueuePartition, outcome_of};
 use crate::queue::state::history::requested_outcome;
 use crate::queue::state::outbox::BATCH_MAX;
 use crate::queue::types::error::Error;
 use crate::queue::types::request::Settlement;
+use flotilla_machine::Command as Entry;
 use flotilla_machine::queue::{Command, Outcome, Refusal, Resolved, Settlement as Decision, Stage, Staged};
-use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, ShardId};
 
@@ -140,14 +140,9 @@ impl QueuePartition {
         let (group, created, now) = (self.group.clone(), self.created, self.now());
         let command =
             Command::Stage(Box::new(Stage { id, producer, epoch, group, created, settlements, now }));
-        let proposal = self.env.core.propose_as("stage settlements", &self.shard, Entry::Queue(command));
-        let Applied::Queue(outcome) = await_applied(proposal, self.env.core.config.forward_timeout).await?
-        else {
-            return Err(Error::unexpected("a settlement"));
-        };
-        match *outcome {
+        let proposal = self.core.propose_as("stage settlements", &self.shard, Entry::Queue(command));
+        match outcome_of(&self.core, proposal).await? {
             Outcome::Staged(results) => Ok(results),
-            Outcome::Refused(refusal) => Err(refusal.into()),
             _ => Err(Error::unexpected("a settlement")),
         }
     }

@@ -3,11 +3,11 @@
 //!
 //! Dividing the rate among the partitions would waste the part of idle ones. The cost is one request per delivery response.
 
-use super::AcquireRequest;
 use crate::forward::{Component, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::partition::QueuePartition;
 use crate::queue::state::limiter::Grant;
+use crate::queue::table::Acquire;
 use crate::queue::types::error::Error;
 use crate::queue::types::request::Side;
 use flotilla_types::{GroupId, NodeId, Rate, ShardId};
@@ -24,11 +24,11 @@ declare_request! {
 
 impl QueueManager {
     /// The number of records that a worker may receive now. The caller must hold the delivery lock.
-    pub(super) async fn permitted(&self, queue: &QueuePartition, request: &AcquireRequest) -> usize {
-        let Some(rate) = queue.table().settings().max_rate else { return request.records };
-        let (side, now, (acquire, _)) = (request.options.side, queue.now(), queue.acquire(request));
+    pub(super) async fn permitted(&self, queue: &QueuePartition, acquire: &Acquire) -> usize {
+        let Some(rate) = queue.table().settings().max_rate else { return acquire.records };
+        let (side, now) = (acquire.options.side, queue.now());
         let available = || queue.lock().permits[side as usize].available(self.clock.monotonic());
-        let records = queue.table().demand(&acquire, now) as u32;
+        let records = queue.table().demand(acquire, now) as u32;
         if records > 0 && available() == 0 {
             let request =
                 AcquirePermits { group: queue.group.clone(), shard: queue.id(), side, rate, records };
@@ -40,7 +40,7 @@ impl QueueManager {
                 queue.notify();
             }
         }
-        available().min(request.records)
+        available().min(acquire.records)
     }
 
     async fn request_permits(&self, request: AcquirePermits) -> Result<Grant, Error> {

@@ -5,7 +5,7 @@ use crate::core::of_queues;
 use crate::queue::QueueManager;
 use crate::queue::log::LogReader;
 use crate::queue::types::error::Error;
-use crate::queue::types::run::Run;
+use crate::queue::types::run::{Run, push_run};
 use flotilla_machine::partitions::Fate;
 use flotilla_machine::queue::Settlement;
 use flotilla_raft::Shard;
@@ -101,12 +101,8 @@ fn add_aborted(runs: &mut Vec<Run>, shard: &Shard, rows: &[IndexRow], (first, en
         let Some(partition) = state.partition() else { return };
         for row in rows {
             let (from, to) = (row.base_offset.max(first), row.end_offset().min(end));
-            if from >= to || partition.fate(row) != Fate::Aborted {
-                continue;
-            }
-            match runs.last_mut() {
-                Some(last) if last.1 == from => last.1 = to,
-                _ => runs.push((from, to)),
+            if from < to && partition.fate(row) == Fate::Aborted {
+                push_run(runs, (from, to));
             }
         }
     });

@@ -36,26 +36,16 @@ declare_request! {
     leader: PartitionLeader = |request| PartitionLeader(request.shard),
     retry: |_| Retry::Never,
     handle: |request, queues: &QueueManager| -> () {
-        queues.append_once(request.shard, request.records).await
+        let batches = request.records.chunk_by(|a, b| a.schema_id == b.schema_id).map(<[_]>::to_vec).collect::<Vec<_>>();
+        for batch in batches {
+            queues.append_batch_once(request.shard, batch).await?;
+        }
+        Ok(())
     }
 }
 
 impl QueueManager {
-    /// Appends records to a partition that this node leads, but for those that are there.
-    pub(in crate::queue) async fn append_once(
-        &self,
-        id: ShardId,
-        records: Vec<UniqueRecord>,
-    ) -> Result<(), Error> {
-        let batches: Vec<_> =
-            records.chunk_by(|a, b| a.schema_id == b.schema_id).map(<[_]>::to_vec).collect();
-        for batch in batches {
-            self.append_batch_once(id, batch).await?;
-        }
-        Ok(())
-    }
-
-    /// Appends records that have the same schema id.
+    /// Appends records with the same schema id to a partition that this node leads, except for those that it has.
     async fn append_batch_once(&self, id: ShardId, mut records: Vec<UniqueRecord>) -> Result<(), Error> {
         let (place, _) = self.led_place(id)?;
         if self.is_compacted(&place.topic)

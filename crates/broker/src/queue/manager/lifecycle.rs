@@ -3,7 +3,7 @@
 use super::edit::Edit;
 use super::{Key, QueueManager};
 use crate::context::Context;
-use crate::queue::partition::{Environment, QueuePartition, read_queue};
+use crate::queue::partition::{QueuePartition, read_queue};
 use crate::queue::state::Replica;
 use crate::queue::types::error::Error;
 use flotilla_filter::Filter;
@@ -13,8 +13,8 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 impl QueueManager {
-    /// Like `serve`, for a pull, which creates a missing group. With `must_exist`, it only adds the partition to a group.
-    pub(in crate::queue) async fn pulled_partition(
+    /// Like `serve`, but creates a missing group. With `must_exist`, it only adds the partition to a group.
+    pub(in crate::queue) async fn open_partition(
         &self,
         shard: ShardId,
         group: &GroupId,
@@ -23,7 +23,7 @@ impl QueueManager {
         if let Some(queue) = self.local.current(shard, group) {
             return Ok(queue);
         }
-        Box::pin(self.ensure_group(shard, group, must_exist)).await?;
+        Box::pin(self.ensure_group(shard, group, must_exist, None)).await?;
         self.serve(shard, group).await
     }
 
@@ -49,25 +49,16 @@ impl QueueManager {
         }
         let replica = Replica::new(group.clone(), led, Arc::clone(&self.local.maintenance))?;
         let shared = (&self.local.budget, self.local.results.of(group, place.topic_id));
-        let queue = QueuePartition::new(replica, place, self.environment(group), shared)?;
+        let reports = (self.local.counters.of(group, &self.metrics), Arc::clone(&self.local.unsent));
+        let queue = QueuePartition::new(replica, place, Arc::clone(&self.log), reports, shared)?;
         self.local.served.lock().entry(shard).or_default().insert(key.1, Arc::clone(&queue));
         self.local.maintenance.notify_one();
         Ok(queue)
     }
 
     /// Adds the group to a partition that lacks it, and to its topic. Returns whether the group was created with the default
-    /// policy, which `must_exist` refuses.
+    /// policy, which `must_exist` refuses. A new group gets `filter`, and a group with another filter is not added.
     pub(in crate::queue) async fn ensure_group(
-        &self,
-        shard: ShardId,
-        group: &GroupId,
-        must_exist: bool,
-    ) -> Result<bool, Error> {
-        self.ensure_filtered_group(shard, group, must_exist, None).await
-    }
-
-    /// Like `ensure_group`, but a new group gets `filter`, and a group with another filter is not added.
-    pub(in crate::queue) async fn ensure_filtered_group(
         &self,
         shard: ShardId,
         group: &GroupId,
@@ -110,16 +101,6 @@ impl QueueManager {
     pub(super) async fn forget_deleted(&self, key: &Key) {
         if let Some(deleted) = self.local.find(key).filter(|served| !served.is_current()) {
             self.forget_queue(&deleted).await;
-        }
-    }
-
-    fn environment(&self, group: &GroupId) -> Environment {
-        Environment {
-            core: Arc::clone(&self.core),
-            clock: Arc::clone(&self.clock),
-            log: Arc::clone(&self.log),
-            counters: self.local.counters.of(group, &self.metrics),
-            unsent: Arc::clone(&self.local.unsent),
         }
     }
 }

@@ -7,24 +7,16 @@ use crate::queue::types::request::Side;
 use flotilla_types::{GroupId, NodeId, ShardId, TopicName};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 type Key = (GroupId, TopicName, usize);
-type Line = Arc<tokio::sync::Mutex<Polls>>;
+/// A fair lock, held by the pull that the next response wakes. The polls end with the last pull.
+type Line = tokio::sync::Mutex<Polls>;
 
-/// Each line, with the number of its pulls.
 #[derive(Debug, Default)]
-pub(in crate::queue) struct PullLines(Mutex<BTreeMap<Key, (usize, Line)>>);
-
-/// A pull's place in its line. The polls end with the last one.
-pub(in crate::queue) struct Place<'a> {
-    lines: &'a PullLines,
-    key: Key,
-    /// A fair lock, held by the pull that the next response wakes.
-    pub polls: Line,
-}
+pub(in crate::queue) struct PullLines(Mutex<BTreeMap<Key, Weak<Line>>>);
 
 /// The long polls in flight. They outlive the pull that started them.
 #[derive(Debug, Default)]
@@ -34,21 +26,16 @@ pub(in crate::queue) struct Polls {
 }
 
 impl PullLines {
-    pub fn join(&self, group: &GroupId, topic: &TopicName, side: Side) -> Place<'_> {
-        let (key, mut lines) = ((group.clone(), topic.clone(), side as usize), self.0.lock());
-        let (pulls, polls) = lines.entry(key.clone()).or_default();
-        *pulls += 1;
-        Place { lines: self, key, polls: Arc::clone(polls) }
+    pub fn join(&self, group: &GroupId, topic: &TopicName, side: Side) -> Arc<Line> {
+        let mut lines = self.0.lock();
+        let known = lines.entry((group.clone(), topic.clone(), side as usize)).or_default();
+        let line = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&line);
+        line
     }
-}
 
-impl Drop for Place<'_> {
-    fn drop(&mut self) {
-        let mut lines = self.lines.0.lock();
-        match lines.get_mut(&self.key) {
-            Some((pulls @ 2.., _)) => *pulls -= 1,
-            _ => _ = lines.remove(&self.key),
-        }
+    pub fn remove_unused(&self) {
+        self.0.lock().retain(|_, line| line.strong_count() > 0);
     }
 }
 

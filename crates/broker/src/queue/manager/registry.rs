@@ -98,12 +98,8 @@ impl QueueManager {
         }
     }
 
-    /// Returns `false` if the record was changed since it was read.
-    pub(super) async fn store_record(&self, group: &GroupId, record: &GroupRecord) -> Result<bool, Error> {
-        self.store_reviewed(group, record, Vec::new()).await
-    }
-
-    async fn store_reviewed(
+    /// Returns `false` if the record was changed since it was read, or a basis is outdated.
+    pub(super) async fn store_record(
         &self,
         group: &GroupId,
         record: &GroupRecord,
@@ -182,10 +178,9 @@ impl QueueManager {
                 self.finish_detach(group).await?;
                 continue;
             }
-            if !self.store_reviewed(group, &record, bases).await? {
-                continue;
+            if self.store_record(group, &record, bases).await? {
+                return Ok(Some(Edited { record, is_new }));
             }
-            return Ok(Some(Edited { record, is_new }));
         }
     }
 
@@ -231,17 +226,11 @@ impl QueueManager {
         check_requested(group, &definition.settings, edit.expected_filter.as_ref())?;
         if edit.sets(PolicyField::DeadLetterTopic) && definition.policy.dead_letter_topic.is_some() {
             // The caller chooses where copies of their records are stored.
-            self.permit(
-                context,
-                topics.iter().map(|topic| (Permission::Read, Resource::topic(topic.as_str()))),
-            )?;
+            let needs = topics.iter().map(|topic| (Permission::Read, Resource::topic(topic.as_str())));
+            self.permit(context, needs)?;
         }
-        if let Some(letters) = definition
-            .policy
-            .dead_letter_topic
-            .as_ref()
-            .filter(|_| edit.declares() && !edit.topics.is_empty())
-        {
+        let letters = definition.policy.dead_letter_topic.as_ref();
+        if let Some(letters) = letters.filter(|_| edit.declares() && !edit.topics.is_empty()) {
             // The dead letters of the added topics are written there too.
             self.permit(context, [(Permission::Write, Resource::topic(letters.as_str()))])?;
         }
@@ -269,7 +258,7 @@ impl QueueManager {
                 record.topics.remove(&topic.id);
                 record.detaching.insert(topic.id);
             }
-            if self.store_record(group, &record).await? {
+            if self.store_record(group, &record, Vec::new()).await? {
                 // The deletion completes by itself. A client that retried it could delete a new group of this name.
                 let finished = self.finish_detach(group).await;
                 return finished.map_err(|error| Error::remote(error.describe().outcome_unknown()));
@@ -287,7 +276,7 @@ impl QueueManager {
                 return Ok(());
             }
             self.sync_topics(group, std::mem::take(&mut record.detaching).into_iter().collect()).await?;
-            self.store_record(group, &record).await?;
+            self.store_record(group, &record, Vec::new()).await?;
         }
     }
 

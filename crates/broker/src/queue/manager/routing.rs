@@ -2,7 +2,8 @@
 
 use crate::forward::{Component, Leader, LeaderRequest, Peers, RequestError};
 use crate::queue::{Error, QueueManager};
-use flotilla_types::{Action, Failure, NodeId, Reason, ShardId, TopicName};
+use crate::routes::PartitionRoute;
+use flotilla_types::{Action, Failure, GroupId, NodeId, Reason, ShardId, TopicName};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,32 +33,6 @@ impl Leader<QueueManager> for PartitionLeader {
 }
 
 impl QueueManager {
-    /// The partitions of these topics.
-    pub(in crate::queue) fn shards_of(
-        &self,
-        topics: impl Iterator<Item = TopicName>,
-    ) -> Result<Vec<ShardId>, Error> {
-        let mut shards = Vec::new();
-        for topic in topics.collect::<BTreeSet<_>>() {
-            let route = self.topic_route(&topic)?;
-            shards.extend(route.partitions.iter().map(|placed| placed.shard));
-        }
-        Ok(shards)
-    }
-
-    /// Sends an idempotent request to each partition, and returns the first error.
-    pub(super) async fn call_all<R>(
-        &self,
-        shards: &[ShardId],
-        request: impl Fn(ShardId) -> R,
-    ) -> Result<(), Error>
-    where
-        R: LeaderRequest<Component = Self, Leader = PartitionLeader, Response = ()>,
-    {
-        let requests: Vec<R> = shards.iter().copied().map(request).collect();
-        self.call_each(requests).await.into_iter().collect()
-    }
-
     /// Sends all requests, even if some fail. Returns one result per request, in order.
     pub(in crate::queue) async fn call_each<R>(&self, requests: Vec<R>) -> Vec<Result<R::Response, Error>>
     where
@@ -92,15 +67,26 @@ impl QueueManager {
 
     /// The partitions of these topics that have a leader, by that leader.
     pub(in crate::queue) fn leaders_of(&self, topics: &BTreeSet<&TopicName>) -> Result<Leaders, Error> {
+        let routes = topics.iter().map(|topic| self.topic_route(topic)).collect::<Result<Vec<_>, _>>()?;
+        Ok(self.leaders_among(routes.iter().flat_map(|route| &route.partitions)))
+    }
+
+    pub(crate) fn leaders_among<'a>(&self, partitions: impl Iterator<Item = &'a PartitionRoute>) -> Leaders {
         let mut leaders = Leaders::new();
-        for topic in topics {
-            for placed in &self.topic_route(topic)?.partitions {
-                if let Some(node) = self.who_leads(placed) {
-                    leaders.entry(node).or_default().push(placed.shard);
-                }
-            }
+        for (node, shard) in partitions.filter_map(|placed| Some((self.who_leads(placed)?, placed.shard))) {
+            leaders.entry(node).or_default().push(shard);
         }
-        Ok(leaders)
+        leaders
+    }
+
+    /// The partitions of all topics of a group.
+    pub(in crate::queue) fn partitions_of(&self, group: &GroupId) -> Vec<PartitionRoute> {
+        let (routes, topics) = (self.routes(), self.queue_record(group).topics);
+        topics
+            .keys()
+            .filter_map(|id| routes.topics.by_id(*id))
+            .flat_map(|topic| topic.partitions.iter().cloned())
+            .collect()
     }
 
     /// The last known leader of a partition.

@@ -18,7 +18,7 @@ use crate::queue::admin::list::visible_groups;
 use crate::queue::background::sweep::SWEEP_INTERVAL;
 use crate::queue::partition::{configure, read_queue};
 use crate::queue::types::error::Error;
-use crate::routes::Routes;
+use crate::routes::{PartitionRoute, Routes};
 use flotilla_machine::controller::GroupRecord;
 use flotilla_machine::queue::{Command, Definition, Queue};
 use flotilla_raft::Shard;
@@ -49,15 +49,17 @@ impl QueueManager {
         group: &GroupId,
         topics: Vec<TopicId>,
     ) -> Result<(), Error> {
-        let shards = self.shards_of(self.topic_names(topics).into_iter())?;
-        self.call_all(&shards, |shard| SyncGroup { group: group.clone(), shard }).await.map_err(|error| {
-            match error {
-                Error::Unavailable(why) => Error::Unavailable(format!(
-                    "{why}; it applies the last change or deletion of group {group} when it returns"
-                )),
-                error => error,
-            }
-        })
+        let mut requests = Vec::new();
+        for topic in self.topic_names(topics) {
+            let sync = |placed: &PartitionRoute| SyncGroup { group: group.clone(), shard: placed.shard };
+            requests.extend(self.topic_route(&topic)?.partitions.iter().map(sync));
+        }
+        match self.call_each(requests).await.into_iter().collect() {
+            Err(Error::Unavailable(why)) => Err(Error::Unavailable(format!(
+                "{why}; it applies the last change or deletion of group {group} when it returns"
+            ))),
+            result => result,
+        }
     }
 
     /// Covers added partitions, and those that missed a request. It sends nothing while there is no difference.
@@ -205,20 +207,19 @@ impl QueueManager {
         if !record.detaching.contains(&topic) {
             record.topics.entry(topic).or_insert(copy.settings.start_after);
         }
-        self.store_record(group, &record).await.map(drop)
+        self.store_record(group, &record, Vec::new()).await.map(drop)
     }
 
     fn expected_groups(&self, topic: TopicId) -> Expected {
-        let mut expected = Expected::new();
-        _ = self.read_controller(|state| {
-            for (group, record) in state.queue_groups().of_topic(topic) {
-                expected.insert(
-                    group.clone(),
-                    record.topics.contains_key(&topic).then(|| record.definition.clone()),
-                );
-            }
+        let expected = self.read_controller(|state| {
+            let definition = |of: &GroupRecord| of.topics.contains_key(&topic).then(|| of.definition.clone());
+            state
+                .queue_groups()
+                .of_topic(topic)
+                .map(|(group, record)| (group.clone(), definition(record)))
+                .collect()
         });
-        expected
+        expected.unwrap_or_default()
     }
 
     async fn delete_queue_here(&self, id: ShardId, group: GroupId) -> Result<(), Error> {
@@ -239,13 +240,8 @@ fn has_definition(queue: &Queue, definition: &Definition) -> bool {
 fn differences(shard: &Shard, expected: &Expected) -> Vec<GroupId> {
     let mut groups = visible_groups(shard);
     groups.retain(|group| expected.get(group).is_none_or(Option::is_none));
-    for (group, definition) in expected {
-        if definition
-            .as_ref()
-            .is_some_and(|of| read_queue(shard, group, |queue| has_definition(queue, of)) != Some(true))
-        {
-            groups.push(group.clone());
-        }
-    }
+    let differs = |group, of| read_queue(shard, group, |queue| has_definition(queue, of)) != Some(true);
+    let outdated = expected.iter().filter(|(group, of)| of.as_ref().is_some_and(|of| differs(*group, of)));
+    groups.extend(outdated.map(|(group, _)| group.clone()));
     groups
 }

@@ -24,7 +24,7 @@ pub(in crate::queue) const OUTCOMES: [&str; 9] = [
 const GROUPS_MAX: usize = 1_000;
 
 /// One counter for each of [`OUTCOMES`].
-pub(super) type GroupCounters = Arc<[Counter; OUTCOMES.len()]>;
+pub(in crate::queue) type GroupCounters = Arc<[Counter; OUTCOMES.len()]>;
 
 #[derive(Debug, Default)]
 pub(in crate::queue) struct Counters(Mutex<BTreeMap<String, GroupCounters>>);

@@ -45,7 +45,7 @@ impl QueuePartition {
         let responses = state.outbox.push(settlements);
         if state.outbox.start_gathering() {
             let queue = Arc::clone(self);
-            self.env.core.background.spawn(async move { queue.flush().await });
+            self.core.background.spawn(async move { queue.flush().await });
         }
         responses
     }
@@ -100,7 +100,7 @@ impl QueuePartition {
         records: Vec<Name>,
     ) {
         let (group, only) = (self.group.clone(), Some((delivered_at, records)));
-        self.env.unsent.lock().push(ReleaseUnsent { group, shard: self.id(), holder, only });
+        self.unsent.lock().push(ReleaseUnsent { group, shard: self.id(), holder, only });
         self.maintenance.notify_one();
     }
 

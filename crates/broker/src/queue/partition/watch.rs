@@ -75,22 +75,6 @@ impl Changes {
     }
 }
 
-/// Shows a partition's first waiting stream to its producers, until it is dropped.
-struct Announced<'a>(&'a QueuePartition);
-
-impl<'a> Announced<'a> {
-    fn new(queue: &'a QueuePartition, stream: WaitingStream) -> Self {
-        queue.lock().waiting = Some(stream);
-        Self(queue)
-    }
-}
-
-impl Drop for Announced<'_> {
-    fn drop(&mut self) {
-        self.0.lock().waiting = None;
-    }
-}
-
 async fn first_of<F: Future + Unpin>(
     any: impl ExactSizeIterator<Item = F>,
     timeout: Duration,
@@ -106,7 +90,11 @@ impl QueuePartition {
     /// Returns when this worker is first in line and a record may have become available since `seen`.
     async fn wait_for_records(&self, seen: Version, side: Side, stream: Option<WaitingStream>) -> First {
         let first = Arc::clone(&self.lines[side as usize]).lock_owned().await;
-        let _announced = stream.filter(|_| side == Side::Stable).map(|stream| Announced::new(self, stream));
+        // Producers see the first waiting stream until it stops waiting.
+        let _announced = stream.filter(|_| side == Side::Stable).map(|stream| {
+            self.lock().waiting = Some(stream);
+            scopeguard::guard((), |()| self.lock().waiting = None)
+        });
         let (mut progress, mut ready) = (self.shard.watch_progress(), self.ready.subscribe());
         loop {
             let due = {

@@ -33,7 +33,6 @@ impl QueuePartition {
             }
             let bytes = run.iter().map(|delivery| delivery.record.len() + BATCH_OVERHEAD).sum();
             let mut page = self
-                .env
                 .log
                 .reader
                 .read_committed(&self.shard, from..self.version().end, bytes, BatchFormat::Kafka)
@@ -51,12 +50,12 @@ impl QueuePartition {
                 if offsets.len() == batch.header.record_count as usize {
                     batches.push(batch);
                 } else if !offsets.is_empty() {
-                    batches.extend(self.env.log.keep_records(self.id(), batch, offsets).await?);
+                    batches.extend(self.log.keep_records(self.id(), batch, offsets).await?);
                 }
             }
         }
         let bytes = batches.iter().map(FetchedBatch::weight).sum();
-        self.env.core.memory.charge(bytes).attach(batches.iter_mut().map(|batch| &mut batch.body));
+        self.core.memory.charge(bytes).attach(batches.iter_mut().map(|batch| &mut batch.body));
         Ok(batches)
     }
 
@@ -67,7 +66,7 @@ impl QueuePartition {
         copy: Option<FetchedBatch>,
     ) -> Result<Option<FetchedBatch>, Error> {
         let (shard, at) = (self.id(), run[0].offset);
-        let part = self.env.log.reader.find_cached(&self.shard, at).and_then(|batch| {
+        let part = self.log.reader.find_cached(&self.shard, at).and_then(|batch| {
             let part = batch
                 .cut(at, run.len(), usize::MAX)
                 .filter(|part| part.header.record_count < batch.header.record_count)?;
@@ -79,8 +78,8 @@ impl QueuePartition {
         if part.header.is_kafka() {
             return Ok(Some(part));
         }
-        let _scratch = self.env.log.reader.reserve_scratch(std::slice::from_ref(&part), IfFull::Wait).await?;
-        let converted = self.env.log.reader.run_sized(part.body.len(), move || part.convert()).await?;
+        let _scratch = self.log.reader.reserve_scratch(std::slice::from_ref(&part), IfFull::Wait).await?;
+        let converted = self.log.reader.run_sized(part.body.len(), move || part.convert()).await?;
         Ok(converted.map_err(|error| fetch::Error::Corrupt { shard, at, why: error.to_string() })?.pop())
     }
 }

@@ -8,17 +8,18 @@
 //! A member with a session on the leader keeps its leases, as in Kafka: a client that exceeds `max.poll.interval.ms` leaves
 //! its group, and acknowledges its records afterwards.
 
-use super::settlements::{may_be_held, on_close, settle, unsent};
+use super::settlements::{may_be_held, on_close, settle};
 use crate::forward::{Component, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::delivery::receive::holder_of;
 use crate::queue::partition::read_queue;
 use crate::queue::table::Holder;
+use crate::queue::types::request::Settlement;
 use flotilla_machine::queue::{Lease, Queue};
-use flotilla_types::{GroupId, MemberId, Monotonic, NodeId, Offset, ShardId};
+use flotilla_types::{GroupId, MemberId, Monotonic, Offset, ShardId};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A client may send its last acknowledgements while it leaves.
@@ -83,24 +84,13 @@ impl Departure {
         if age.is_some_and(|age| age < GRACE) {
             return Some(self);
         }
-        let (routes, names) = (queues.routes(), queues.topics_of(&queues.queue_record(&self.group)));
-        let topics = names.iter().filter_map(|topic| routes.topics.get(topic));
-        let (mut remaining, mut leaders) = (BTreeSet::new(), BTreeMap::<NodeId, Vec<ShardId>>::new());
-        for placed in topics.flat_map(|topic| &topic.partitions) {
-            if self.remaining.as_ref().is_none_or(|shards| shards.contains(&placed.shard)) {
-                remaining.insert(placed.shard);
-                if let Some(node) = queues.who_leads(placed) {
-                    leaders.entry(node).or_default().push(placed.shard);
-                }
-            }
-        }
-        let requests = leaders.into_iter().map(|(node, shards)| {
-            queues.send_within(
-                node,
-                EndLeases { group: self.group.clone(), shards, gone: self.gone.clone() },
-                TIMEOUT,
-            )
-        });
+        let mut partitions = queues.partitions_of(&self.group);
+        partitions
+            .retain(|placed| self.remaining.as_ref().is_none_or(|shards| shards.contains(&placed.shard)));
+        let mut remaining: BTreeSet<ShardId> = partitions.iter().map(|placed| placed.shard).collect();
+        let end = |shards| EndLeases { group: self.group.clone(), shards, gone: self.gone.clone() };
+        let leaders = queues.leaders_among(partitions.iter()).into_iter();
+        let requests = leaders.map(|(node, shards)| queues.send_within(node, end(shards), TIMEOUT));
         for shard in join_all(requests).await.into_iter().flatten().flatten() {
             remaining.remove(&shard);
         }
@@ -142,7 +132,7 @@ impl EndLeases {
             match self.gone {
                 Gone::Left(_) => on_close(&queue, id),
                 // The client may have dropped its acknowledgement at the leader change.
-                Gone::Expired(_) | Gone::AllExcept(_) => unsent(id),
+                Gone::Expired(_) | Gone::AllExcept(_) => Settlement::unsent(id),
             }
         };
         let settlements: Vec<_> = selected.iter().filter_map(orphaned).map(end).collect();

@@ -7,7 +7,7 @@
 //! | its connection is lost | retry without a delay, so that a record that crashes its worker reaches the dead letters |
 
 use super::configs::RENEW_ENABLE;
-use super::settlements::{acknowledgement, crash, may_be_held, on_close, settle, unsent};
+use super::settlements::{acknowledgement, crash, may_be_held, on_close, settle};
 use super::size::Size;
 use super::turns::{OtherLeaders, Turn};
 use crate::access::quotas::Used;
@@ -15,17 +15,14 @@ use crate::context::Context;
 use crate::fetch::FetchedBatch;
 use crate::queue::QueueManager;
 use crate::queue::delivery::receive::{Event, Receiver, Room, Round};
-use crate::queue::partition::QueuePartition;
+use crate::queue::partition::{QueuePartition, TopicPartition as SharePartition};
 use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
-use crate::queue::types::request::{Delivery, Outcome, StreamOptions};
+use crate::queue::types::request::{Delivery, Outcome, Settlement, StreamOptions};
 use bytes::Bytes;
 use flotilla_machine::queue::{CONNECTION_LOST, Policy, Refusal};
 use flotilla_types::error::Describe;
-use flotilla_types::{
-    Failure, GroupId, MemberId, Offset, PartitionId, Permission, Reason, Resource, ShardId, TopicId,
-    TopicName,
-};
+use flotilla_types::{Failure, GroupId, MemberId, Offset, Permission, Reason, Resource, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,15 +33,6 @@ const BLOCKED_WAIT: Duration = Duration::from_millis(20);
 const ERROR_WAIT: Duration = Duration::from_millis(100);
 /// A fetch joins partitions, and then collects records, for at most this long each. The next one continues.
 const STEP_TIME: Duration = Duration::from_secs(1);
-
-/// A partition of a session.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SharePartition {
-    pub topic: TopicName,
-    /// Distinguishes a recreated topic.
-    pub topic_id: TopicId,
-    pub partition: PartitionId,
-}
 
 /// The acknowledgements of consecutive offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,10 +146,8 @@ impl ShareSession {
             }
             let none = BTreeMap::new();
             let delivered = self.partitions.get(&partition).map_or(&none, |state| &state.delivered);
-            let led = self
-                .partitions
-                .get(&partition)
-                .and_then(|state| state.led(&self.manager, self.receiver.group()));
+            let led =
+                self.partitions.get(&partition).and_then(|state| state.led(&self.manager, self.group()));
             if let Some(queue) = &led {
                 self.lease_ms = queue.table().policy().lease_ms;
             }
@@ -272,8 +258,9 @@ impl ShareSession {
         for (partition, state) in &mut self.partitions {
             let Some(Ok(acquired)) = results.get(partition) else { continue };
             let offsets = acquired.ranges.iter().flat_map(|(first, last, _)| first.get()..=last.get());
-            settlements
-                .extend(offsets.filter_map(|offset| state.delivered.remove(&Offset(offset))).map(unsent));
+            settlements.extend(
+                offsets.filter_map(|offset| state.delivered.remove(&Offset(offset))).map(Settlement::unsent),
+            );
         }
         results.retain(|_, result| result.is_err());
         settle(&self.manager, self.receiver.group(), settlements).await;
@@ -318,13 +305,10 @@ impl ShareSession {
         self.permit(context, partition)?;
         let Some(state) = self.partitions.get_mut(partition) else { return Ok(()) };
         let (manager, routes) = (&self.manager, self.manager.routes());
-        let shard = manager
-            .locate(&routes, &partition.topic, partition.partition, Some(partition.topic_id))?
-            .shard
-            .id();
+        let SharePartition { topic, topic_id, partition: number } = partition;
+        let shard = manager.locate(&routes, topic, *number, Some(*topic_id))?.shard.id();
         // The member's heartbeat creates the group, with its configs.
-        manager.ensure_group(shard, self.receiver.group(), true).await?;
-        let queue = manager.serve(shard, self.receiver.group()).await?;
+        let queue = manager.open_partition(shard, self.receiver.group(), true).await?;
         self.lease_ms = queue.table().policy().lease_ms;
         state.queue = Some(Arc::clone(&queue));
         state.delivered.extend(queue.lock().inherited_by(self.receiver.worker.holder));
@@ -367,9 +351,9 @@ impl ShareSession {
     ) -> Result<Vec<Delivery>, Error> {
         let round = match round {
             Some(round) => round,
-            None => round.insert(
-                self.receiver.start_round(|queue| !results.contains_key(&partition_of(queue))).await?,
-            ),
+            None => {
+                round.insert(self.receiver.start_round(|queue| !results.contains_key(&queue.place)).await?)
+            }
         };
         self.receiver.take_next(round, room).await
     }
@@ -407,7 +391,7 @@ impl ShareSession {
             }
             Err(error) => {
                 let ids = deliveries.iter().filter_map(|delivery| state.delivered.remove(&delivery.offset));
-                let settlements = ids.map(unsent).collect();
+                let settlements = ids.map(Settlement::unsent).collect();
                 settle(&self.manager, self.receiver.group(), settlements).await;
                 Err(error.describe())
             }
@@ -481,13 +465,5 @@ impl AckBatch {
         (self.first.get()..=self.last.get())
             .map(Offset)
             .find(|offset| self.outcome(*offset).is_some() && !delivered.contains_key(offset))
-    }
-}
-
-fn partition_of(queue: &QueuePartition) -> SharePartition {
-    SharePartition {
-        topic: queue.place.topic.clone(),
-        topic_id: queue.place.topic_id,
-        partition: queue.place.partition,
     }
 }

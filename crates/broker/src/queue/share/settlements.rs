@@ -13,11 +13,7 @@ use std::time::Duration;
 /// Kafka's acknowledgements have no reason. That of a retry records that it may be meant for another record.
 pub(super) fn acknowledgement(id: Bytes, outcome: Outcome) -> Settlement {
     let reason = if outcome == Outcome::Retry { CONSUMER_RELEASED.to_owned() } else { String::new() };
-    Settlement { id, outcome, delay: None, reason, unprocessed: false }
-}
-
-pub(super) fn unsent(id: Bytes) -> Settlement {
-    Settlement { unprocessed: true, ..acknowledgement(id, Outcome::Release) }
+    Settlement { reason, ..Settlement::new(id, outcome) }
 }
 
 pub(super) fn on_close(queue: &QueuePartition, id: Bytes) -> Settlement {
@@ -27,11 +23,9 @@ pub(super) fn on_close(queue: &QueuePartition, id: Bytes) -> Settlement {
 
 pub(super) fn crash(id: Bytes, reason: &str) -> Settlement {
     Settlement {
-        id,
-        outcome: Outcome::Retry,
         delay: Some(Duration::ZERO),
         reason: reason.to_owned(),
-        unprocessed: false,
+        ..Settlement::new(id, Outcome::Retry)
     }
 }
 

@@ -47,10 +47,8 @@ impl<'a> OtherLeaders<'a> {
         if settings.max_attempts(policy.max_deliveries) > 1 || settings.isolate_after == Some(0) {
             return None;
         }
-        let (routes, names) = (manager.routes(), manager.topics_of(&record));
-        let partitions =
-            names.iter().filter_map(|name| routes.topics.get(name)).flat_map(|topic| &topic.partitions);
-        let mut nodes: BTreeSet<NodeId> = partitions.filter_map(|placed| manager.who_leads(placed)).collect();
+        let mut nodes: BTreeSet<NodeId> =
+            manager.leaders_among(manager.partitions_of(group).iter()).into_keys().collect();
         nodes.remove(&manager.info.id);
         if nodes.is_empty() {
             return None;

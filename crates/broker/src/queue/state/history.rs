@@ -4,10 +4,8 @@
 use crate::queue::types::request::Outcome;
 use crate::queue::types::run::Name;
 use crate::queue::types::stack::TOO_MANY_RELEASES;
-use flotilla_machine::queue::{Cause, End, TRANSACTION_ABORTED};
+use flotilla_machine::queue::{Cause, End, LEASE_EXPIRED, TRANSACTION_ABORTED};
 use std::collections::VecDeque;
-
-pub(in crate::queue) use flotilla_machine::queue::LEASE_EXPIRED;
 
 /// The most deliveries in each list: twice the default `max_in_flight`.
 const KEPT_MAX: usize = 4_000;

@@ -1,7 +1,6 @@
 //! Counts how the deliveries to one side of a group with a canary have ended.
 
-use super::history::LEASE_EXPIRED;
-use flotilla_machine::queue::{Cause, End};
+use flotilla_machine::queue::{Cause, End, LEASE_EXPIRED};
 use serde::{Deserialize, Serialize};
 
 /// The values of the metric label `outcome`.

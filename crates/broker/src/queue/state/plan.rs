@@ -5,14 +5,13 @@
 use super::State;
 use super::decisions::dead;
 use super::positions::Relocation;
-use crate::queue::table::{Admission, Class, LineRead, Source, WINDOW};
+use crate::queue::table::{Admission, Class, Query, Source, WINDOW};
 use crate::queue::types::error::Error;
 use crate::queue::types::request::Side;
 use crate::queue::types::run::{Name, Run};
-use flotilla_machine::queue::parked::{Change, Fields, Index, Key, Park, Place, Void};
+use flotilla_machine::queue::parked::{Change, Fields, Index, Key, Park, Place};
 use flotilla_machine::queue::{Cause, Queue, Settlement};
 use flotilla_types::{FeatureLevel, Monotonic, Offset, TimestampMs};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The most jobs that one command parks or takes. Deliveries wait for its commit.
@@ -48,6 +47,23 @@ pub(in crate::queue) enum Step {
     LimitFates(u32),
 }
 
+impl Step {
+    /// Reads a range without deferring any job.
+    const fn read_all(range: Run, purpose: Purpose) -> Self {
+        Self::Read(LogRead { range, records: READ_RECORDS, purpose, defer: Defer::Nothing })
+    }
+}
+
+impl From<Source> for Step {
+    fn from(source: Source) -> Self {
+        match source {
+            Source::Park | Source::Log(_) => Self::Park { is_forced: true },
+            Source::Rows(query @ Query::Keys { .. }) => Self::Take(query, Admission::IfRoom),
+            Source::Rows(query) => Self::Take(query, Admission::Next),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queue) struct LogRead {
     pub range: Run,
@@ -75,42 +91,6 @@ pub(in crate::queue) enum Defer {
     Nothing,
     Delayed,
     All,
-}
-
-/// Selects parked jobs.
-#[derive(Debug)]
-pub(in crate::queue) enum Query {
-    Lines(Vec<LineRead>),
-    /// No job, but the starts of up to `max` lines.
-    CountLines {
-        priority: u8,
-        max: usize,
-    },
-    /// The first job of each of the next lines, except for those of some tenants.
-    Turn {
-        priority: u8,
-        tenant: u64,
-        lines: usize,
-        except: BTreeSet<u64>,
-    },
-    Keys {
-        keys: Vec<(u64, Offset)>,
-        jobs: usize,
-    },
-    /// Up to `max` jobs of an index, up to the time `due`. Up to `early` more may be due soon.
-    Index {
-        from: Key,
-        due: Option<TimestampMs>,
-        early: usize,
-        max: usize,
-    },
-    /// Those that a seek or a trim has invalidated.
-    Void(Void),
-    /// Those that were parked under other settings.
-    Outdated {
-        from: Offset,
-        layout: u32,
-    },
 }
 
 /// Where a [`Query`] continues.
@@ -245,7 +225,7 @@ impl State {
                 let purpose = if reads_ahead { Purpose::Scan } else { Purpose::Needed };
                 Ok((Some(self.scan(cursor, records.max(wanted.min(WINDOW / 2)), purpose)?), false))
             }
-            Some(source) => Ok((Some(self.take_from(source)), false)),
+            Some(source) => Ok((Some(Step::from(source)), false)),
             None => {
                 let step = self.deferred_for(side, fill.is_disk_full);
                 let is_left = step.is_some() && !is_stuck && !may_read;
@@ -290,21 +270,6 @@ impl State {
     fn read_deferred(&self, range: Run, defer: Defer) -> Step {
         let records = if self.limits.must_shrink { 2 * self.table.page() } else { READ_RECORDS };
         Step::Read(LogRead { range, records, purpose: Purpose::Deferred, defer })
-    }
-
-    fn take_from(&self, source: Source) -> Step {
-        match source {
-            Source::Park | Source::Log(_) => Step::Park { is_forced: true },
-            Source::Lines(reads) => Step::Take(Query::Lines(reads), Admission::Next),
-            Source::CountLines { priority, max } => {
-                Step::Take(Query::CountLines { priority, max }, Admission::Next)
-            }
-            Source::Turn { priority, tenant, lines } => {
-                let except = self.table.tenants_with_turn(priority);
-                Step::Take(Query::Turn { priority, tenant, lines, except }, Admission::Next)
-            }
-            Source::Keys { keys, jobs } => Step::Take(Query::Keys { keys, jobs }, Admission::IfRoom),
-        }
     }
 
     fn take_timers(&self, max: usize) -> Step {
@@ -364,14 +329,7 @@ impl State {
             _ if table.must_park() => Some(Step::Park { is_forced: true }),
             Chore::Log | Chore::Deferred if conditions.is_disk_full => None,
             Chore::Log => self.read_on()?,
-            Chore::Deferred => table.deferred.ranges().next().map(|range| {
-                Step::Read(LogRead {
-                    range,
-                    records: READ_RECORDS,
-                    purpose: Purpose::Deferred,
-                    defer: Defer::Nothing,
-                })
-            }),
+            Chore::Deferred => table.deferred.ranges().next().map(|at| Step::read_all(at, Purpose::Deferred)),
             Chore::Timers => (table.has_due_timer(now) && !(is_left && table.has_full_window()))
                 .then(|| self.take_timers(PAGE)),
             Chore::Expiries => self.take_expired()?,
@@ -380,7 +338,7 @@ impl State {
             Chore::Keys => match table.key_source() {
                 // The rows must include the outgoing records.
                 Some(_) if table.has_outgoing(now) => Some(Step::Park { is_forced: true }),
-                Some(source) => Some(self.take_from(source)),
+                Some(source) => Some(Step::from(source)),
                 None => self.commit(Vec::new())?,
             },
             Chore::Dead => self.move_dead()?,
@@ -404,13 +362,7 @@ impl State {
     fn read_on(&self) -> Result<Option<Step>, Error> {
         let cursor = self.table.cursor();
         if let Some((from, to)) = self.backlog.due_revisits(cursor, self.now).next() {
-            let (range, purpose) = ((from.max(cursor), to), Purpose::Revisit(from));
-            return Ok(Some(Step::Read(LogRead {
-                range,
-                records: READ_RECORDS,
-                purpose,
-                defer: Defer::Nothing,
-            })));
+            return Ok(Some(Step::read_all((from.max(cursor), to), Purpose::Revisit(from))));
         }
         // Only the table finds the urgent, the duplicate and the blocked jobs, but workers find the latter without
         // parking the others.
@@ -423,9 +375,8 @@ impl State {
 
     /// Brings the unread jobs below an offset into the table or the store.
     pub(super) fn read_below(&self, to: Offset) -> Option<Step> {
-        let (range, purpose) = ((self.table.cursor(), to), Purpose::Scan);
-        let read = LogRead { range, records: READ_RECORDS, purpose, defer: Defer::Nothing };
-        self.table.deferred.ranges().next().is_none().then_some(Step::Read(read))
+        let read = Step::read_all((self.table.cursor(), to), Purpose::Scan);
+        self.table.deferred.ranges().next().is_none().then_some(read)
     }
 
     fn room_for_dead(&self) -> Result<usize, Error> {

@@ -1,6 +1,5 @@
 //! The leader's positions in a group's backlog. They change only under the delivery lock, and a new leader starts without any.
 
-use crate::queue::types::error::Error;
 use crate::queue::types::run::Run;
 use flotilla_machine::queue::parked::{Index, Key, Park};
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
@@ -55,16 +54,10 @@ pub(in crate::queue) struct Relocation {
 }
 
 /// A command whose result the table does not reflect yet. Any caller can await it, so its proposer may be cancelled.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(in crate::queue) struct InFlight {
     pub park: Arc<Park>,
-    pub applied: Shared<BoxFuture<'static, Result<(), Error>>>,
-}
-
-impl std::fmt::Debug for InFlight {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("InFlight").field("changes", &self.park.changes.len()).finish_non_exhaustive()
-    }
+    pub applied: Shared<BoxFuture<'static, bool>>,
 }
 
 impl Backlog {

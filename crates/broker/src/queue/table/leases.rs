@@ -79,13 +79,8 @@ impl Table {
         retry_at: Monotonic,
         max: usize,
     ) -> Vec<(Offset, LogIndex, Lease)> {
-        let due: Vec<Offset> = self
-            .leases
-            .iter()
-            .take_while(|(until, _)| *until <= now)
-            .map(|(_, offset)| *offset)
-            .take(max)
-            .collect();
+        let due = self.leases.iter().take_while(|(until, _)| *until <= now).take(max);
+        let due: Vec<Offset> = due.map(|(_, offset)| *offset).collect();
         let mut overdue = Vec::with_capacity(due.len());
         for offset in due {
             if let Some((lease, since)) = self.lease(offset) {

@@ -30,7 +30,6 @@ pub(in crate::queue) struct Acquire {
     pub min_priority: u8,
     /// The tenants whose turn goes to those of other partitions.
     pub left_out: BTreeSet<u64>,
-    pub lease_until: Monotonic,
     pub options: StreamOptions,
 }
 
@@ -56,7 +55,7 @@ pub(in crate::queue) struct Picked {
 
 impl Table {
     /// Leases as many ready records as the request and the policy allow.
-    pub fn pick(&mut self, acquire: &Acquire, now: TimestampMs) -> Picked {
+    pub fn pick(&mut self, acquire: &Acquire, until: Monotonic, now: TimestampMs) -> Picked {
         let mut picked = Picked::default();
         self.lanes[acquire.options.side as usize].reserved.take_if(|reserved| *reserved == acquire.holder);
         let has_one_attempt = self.limits().attempts == 1;
@@ -76,14 +75,8 @@ impl Table {
             }
             // Confirmation costs a round trip, so a first attempt requires it only if it is also the last.
             let confirm_start = acquire.options.confirms_start && (failures > 0 || has_one_attempt);
-            let lease = Lease {
-                holder: acquire.holder,
-                until: acquire.lease_until,
-                delivered_at: now,
-                is_unconfirmed: confirm_start,
-                side: Some(acquire.options.side),
-                is_inherited: false,
-            };
+            let (side, lease) = (Some(acquire.options.side), Lease::new(acquire.holder, until, now));
+            let lease = Lease { is_unconfirmed: confirm_start, side, ..lease };
             self.set(offset, State::Leased(lease));
             let Class { tenant, priority } = Class::of(&fields);
             if acquire.options.probe.is_some() || self.is_breaker_open(acquire.holder, tenant) {

@@ -8,6 +8,7 @@ use super::lines::{Extent, Lines};
 use super::{Class, Table};
 use crate::queue::types::request::{PRIORITY_MAX, Side};
 use flotilla_machine::queue::Queue;
+use flotilla_machine::queue::parked::{Key, Void};
 use flotilla_types::{Offset, TimestampMs};
 use std::collections::BTreeSet;
 
@@ -18,14 +19,26 @@ pub(in crate::queue) enum Source {
     Park,
     /// Scan the log from this offset.
     Log(Offset),
-    /// Take the first jobs of these lines.
+    Rows(Query),
+}
+
+/// Selects parked jobs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::queue) enum Query {
+    /// The first jobs of these lines.
     Lines(Vec<LineRead>),
-    /// Find the starts of up to `max` lines of a priority.
+    /// No job, but the starts of up to `max` lines.
     CountLines { priority: u8, max: usize },
-    /// Take one job from each of the next `lines` lines of a priority.
-    Turn { priority: u8, tenant: u64, lines: usize },
-    /// Take up to `jobs` jobs of each key, from its offset on.
+    /// The first job of each of the next lines, except for those of some tenants.
+    Turn { priority: u8, tenant: u64, lines: usize, except: BTreeSet<u64> },
+    /// Up to `jobs` jobs of each key, from its offset on.
     Keys { keys: Vec<(u64, Offset)>, jobs: usize },
+    /// Up to `max` jobs of an index, up to the time `due`. Up to `early` more may be due soon.
+    Index { from: Key, due: Option<TimestampMs>, early: usize, max: usize },
+    /// Those that a seek or a trim has invalidated.
+    Void(Void),
+    /// Those that were parked under other settings.
+    Outdated { from: Offset, layout: u32 },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +134,7 @@ impl Table {
     pub fn key_source(&self) -> Option<Source> {
         let start = |key: &u64| Some((*key, self.parked_keys.get(key)?.offset));
         let keys: Vec<_> = self.waiting_keys.iter().take(self.window / 2).filter_map(start).collect();
-        (!keys.is_empty()).then(|| Source::Keys { jobs: self.key_share(keys.len()), keys })
+        (!keys.is_empty()).then(|| Source::Rows(Query::Keys { jobs: self.key_share(keys.len()), keys }))
     }
 
     fn line_source(&mut self, from: Offset) -> Source {
@@ -130,13 +143,13 @@ impl Table {
         for offset in overtaken.copied().collect::<Vec<_>>() {
             self.send_out(offset);
         }
-        Source::Lines(vec![LineRead { class: PLAIN, from, jobs: self.window }])
+        Source::Rows(Query::Lines(vec![LineRead { class: PLAIN, from, jobs: self.window }]))
     }
 
     fn lines_to_count(&self) -> Option<Source> {
         let priority =
             (0..=PRIORITY_MAX).rfind(|priority| self.lines(*priority).extent == Extent::Unknown)?;
-        Some(Source::CountLines { priority, max: self.lines_max() })
+        Some(Source::Rows(Query::CountLines { priority, max: self.lines_max() }))
     }
 
     fn ranked_source(&self, side: Side, wanted: usize) -> Option<Source> {
@@ -147,7 +160,9 @@ impl Table {
             if let Extent::Many(tenant) = lines.extent {
                 let missing = self.lines_max().saturating_sub(self.classes_of(priority));
                 let lines = if lacks_side { missing.max(self.window) } else { missing };
-                return (lines >= self.window / 2).then_some(Source::Turn { priority, tenant, lines });
+                let turn =
+                    || Query::Turn { priority, tenant, lines, except: self.tenants_with_turn(priority) };
+                return (lines >= self.window / 2).then(turn).map(Source::Rows);
             }
             let read = |tenant: &u64| {
                 let class = Class { tenant: *tenant, priority };
@@ -161,7 +176,7 @@ impl Table {
             } else {
                 return None;
             };
-            (!reads.is_empty()).then_some(Source::Lines(reads))
+            (!reads.is_empty()).then_some(Source::Rows(Query::Lines(reads)))
         })
     }
 
@@ -190,7 +205,7 @@ impl Table {
         }
     }
 
-    /// Applies the result of [`Source::CountLines`]: the start of each line, or `None` if there are more.
+    /// Applies the result of [`Query::CountLines`]: the start of each line, or `None` if there are more.
     pub fn set_lines(&mut self, priority: u8, starts: Option<Vec<(u64, Offset)>>) {
         let Some(starts) = starts else { return self.start_turns(priority) };
         *self.lines_mut(priority) = Lines { starts: starts.iter().copied().collect(), ..Lines::default() };
@@ -205,7 +220,7 @@ impl Table {
     }
 
     /// The tenants that need no job from their turn. With a canary, the one that they have may be for the other side.
-    pub fn tenants_with_turn(&self, priority: u8) -> BTreeSet<u64> {
+    fn tenants_with_turn(&self, priority: u8) -> BTreeSet<u64> {
         let classes =
             self.lane(Side::Stable).ranking.classes().take_while(|_| self.settings.canary.is_none());
         classes.filter(|class| class.priority == priority).map(|class| class.tenant).collect()

@@ -4,7 +4,7 @@
 //! outage from a bad job, so it does not lengthen the pause for new jobs.
 
 use super::breakers::{Breaker, Breakers};
-use super::{Class, Holder, State, Table};
+use super::{Class, Holder, State, Stream, Table};
 use crate::queue::types::request::{PRIORITY_MAX, Side};
 use flotilla_types::{LogIndex, Offset, TimestampMs};
 use std::collections::BTreeSet;
@@ -72,12 +72,8 @@ impl Table {
 
     /// Whether a worker receives only probes of a tenant.
     pub(super) fn is_breaker_open(&self, holder: Holder, tenant: u64) -> bool {
-        self.has_tenants()
-            && self
-                .streams
-                .get(&holder)
-                .and_then(|stream| stream.breakers.0.get(&tenant))
-                .is_some_and(|of| of.is_open)
+        let is_open = |stream: &Stream| stream.breakers.0.get(&tenant).is_some_and(|of| of.is_open);
+        self.has_tenants() && self.streams.get(&holder).is_some_and(is_open)
     }
 
     /// Starts the next pause of a tenant whose probe is being delivered.

@@ -32,13 +32,12 @@ fn acquire(holder: Holder, records: usize, is_idle: bool) -> Acquire {
         is_idle,
         min_priority: 0,
         left_out: BTreeSet::new(),
-        lease_until: at(30),
         options: StreamOptions::default(),
     }
 }
 
 fn take(table: &mut Table, acquire: Acquire) -> Vec<u64> {
-    table.pick(&acquire, NOW).records.iter().map(|record| record.offset.get()).collect()
+    table.pick(&acquire, at(30), NOW).records.iter().map(|record| record.offset.get()).collect()
 }
 
 fn failed(since: u64, failures: u32, ready_at: TimestampMs) -> Record {
@@ -121,7 +120,7 @@ fn a_key_goes_on_once_its_first_record_is_settled() {
     table.returned(Offset(0), &failed(5, 1, NOW + 10), NOW);
     assert_eq!(take(&mut table, acquire(2, 10, true)), [0_u64; 0], "its delay holds the others back");
     table.advance_time(NOW + 10);
-    let again = table.pick(&acquire(2, 10, true), NOW + 10).records;
+    let again = table.pick(&acquire(2, 10, true), at(30), NOW + 10).records;
     assert_eq!((again.len(), again[0].offset, again[0].failures), (1, Offset(0), 1));
     table.settled(Offset(0), NOW);
     assert_eq!(take(&mut table, acquire(2, 10, false)), [2]);
@@ -222,7 +221,7 @@ fn probes_isolation_and_breakers_follow_the_ranking() {
         table.join(1, 1, StreamOptions { tenant_breaker: Some(breaker), ..StreamOptions::default() }, NOW);
 
         let offsets: Vec<u64> = table
-            .pick(&acquire(1, 2, true), NOW + elapsed)
+            .pick(&acquire(1, 2, true), at(30), NOW + elapsed)
             .records
             .iter()
             .map(|of| of.offset.get())
@@ -288,7 +287,7 @@ fn delays_outlive_their_leader() {
     table.learn(Offset(1), later, &Record::default(), NOW);
     assert_eq!((table.counts(NOW).delayed, table.next_ready()), (2, Some(NOW + 50)));
     table.advance_time(NOW + 50);
-    assert_eq!(table.pick(&acquire(1, 10, true), NOW + 50).records.len(), 2);
+    assert_eq!(table.pick(&acquire(1, 10, true), at(30), NOW + 50).records.len(), 2);
 }
 
 #[test]
@@ -342,7 +341,7 @@ fn records_whose_time_is_over_are_not_handed_out() {
     let fields = Fields { expire_at: Some(NOW), ..Fields::default() };
     table.learn(Offset(0), fields, &Record::default(), NOW - 1);
     table.learn(Offset(1), Fields::default(), &Record::default(), NOW - 1);
-    let picked = table.pick(&acquire(1, 5, true), NOW);
+    let picked = table.pick(&acquire(1, 5, true), at(30), NOW);
     assert_eq!(picked.expired, [(Offset(0), LogIndex(0))]);
     assert_eq!((picked.records.len(), picked.records[0].offset), (1, Offset(1)));
 }
@@ -355,7 +354,7 @@ fn records_whose_time_is_over_take_no_workers_place() {
         let fields = if offset < 3 { over } else { Fields::default() };
         table.learn(Offset(offset), fields, &Record::default(), NOW - 1);
     }
-    let picked = table.pick(&acquire(1, 2, true), NOW);
+    let picked = table.pick(&acquire(1, 2, true), at(30), NOW);
     let offsets: Vec<_> = picked.records.iter().map(|record| record.offset).collect();
     assert_eq!((picked.expired.len(), offsets), (3, vec![Offset(3), Offset(4)]));
     table.check();
@@ -384,7 +383,7 @@ fn a_record_whose_time_is_over_holds_up_no_other_one() {
     table.learn(Offset(1), Fields::default(), &Record::default(), NOW);
     assert_eq!(table.next_ready(), Some(NOW + 1), "it does not wait to be dead");
     table.advance_time(NOW + 1);
-    let expired = |table: &mut Table, now| table.pick(&acquire(1, 0, true), now).expired.len();
+    let expired = |table: &mut Table, now| table.pick(&acquire(1, 0, true), at(30), now).expired.len();
     assert_eq!(expired(&mut table, NOW + 1), 1);
     // The partition refuses it: too many dead letters wait to be stored.
     assert_eq!(take(&mut table, acquire(1, 1, true)), [1]);
@@ -441,7 +440,7 @@ fn chance_breaks_no_order_and_forgets_no_record() {
                 }
                 0 | 1 => {
                     let acquire = acquire(random.below(3), random.below(4) as usize, random.below(2) == 0);
-                    for Assignment { offset, .. } in table.pick(&acquire, now).records {
+                    for Assignment { offset, .. } in table.pick(&acquire, at(30), now).records {
                         let mut earlier = (0..offset.get()).filter(|other| key(*other) == key(offset.get()));
                         assert!(earlier.all(|other| done.contains(&other)), "seed {seed}");
                     }
@@ -467,7 +466,7 @@ fn chance_breaks_no_order_and_forgets_no_record() {
         while !table.entries.is_empty() {
             now += 10;
             table.advance_time(now);
-            let picked = table.pick(&acquire(9, 10, true), now).records;
+            let picked = table.pick(&acquire(9, 10, true), at(30), now).records;
             let out: Vec<Offset> = table.leases.iter().map(|(_, offset)| *offset).collect();
             assert!(!picked.is_empty() || !out.is_empty(), "seed {seed}: what is left can go out");
             out.into_iter().for_each(|offset| table.settled(offset, now));

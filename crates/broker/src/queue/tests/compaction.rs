@@ -3,7 +3,8 @@
 use super::*;
 use crate::admin::Trim;
 use crate::fetch::chunks::tests::seal;
-use crate::queue::manager::append_once::UniqueRecord;
+use crate::forward::Component;
+use crate::queue::manager::append_once::{AppendOnce, UniqueRecord};
 use flotilla_types::topic::Cleanup;
 
 #[tokio::test(start_paused = true)]
@@ -42,7 +43,7 @@ async fn compacted_records_and_queues_exclude_each_other() {
         let mut bytes = Vec::new();
         record::add_bytes(&mut bytes, field, b"a");
         let replayed = UniqueRecord { id: 1, timestamp: 1, record: bytes.into(), schema_id: None };
-        let result = node.broker.queues.append_once(shard, vec![replayed]).await;
+        let result = node.broker.queues.call(AppendOnce { shard, records: vec![replayed] }).await;
         assert_eq!(result.map_err(|error| error.describe().reason), expected);
     }
 

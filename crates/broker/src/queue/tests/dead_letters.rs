@@ -1,7 +1,8 @@
 //! Records that failed for good: stored once, listed, sent again, purged.
 
 use super::*;
-use crate::queue::manager::append_once::UniqueRecord;
+use crate::forward::Component;
+use crate::queue::manager::append_once::{AppendOnce, UniqueRecord};
 use crate::schemas::{NewSchema, RegisterSchema};
 use flotilla_machine::queue::{RETURNED_MAX, Settlement as Decision};
 use flotilla_store::DiskUsage;
@@ -300,7 +301,7 @@ async fn a_record_is_appended_once_however_often_it_is_sent() {
         schema_id: None,
     };
     for records in [vec![once(1)], vec![once(1), once(2)], vec![once(1), once(2)]] {
-        node.broker.queues.append_once(shard, records).await.unwrap();
+        node.broker.queues.call(AppendOnce { shard, records }).await.unwrap();
     }
     let kept = node.broker.queues.originals_here(shard, &[Offset(0), Offset(1)]).await.unwrap();
     let times: Vec<_> = kept.into_iter().map(|original| original.unwrap().timestamp).collect();

@@ -514,7 +514,7 @@ async fn declared_filter() {
         node.broker.routes().topics[&topic()].partitions[0].shard,
         flotilla_filter::Filter::parse("key == 'a'").unwrap(),
     );
-    node.broker.queues.ensure_filtered_group(shard, &own(), false, Some(&filter)).await.unwrap();
+    node.broker.queues.ensure_group(shard, &own(), false, Some(&filter)).await.unwrap();
     let created =
         node.broker.create_queue(&context(), CreateQueue::new(QueueChange::new(own()))).await.unwrap();
     assert_eq!(created.settings.filter, None);

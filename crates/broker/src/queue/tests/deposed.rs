@@ -123,7 +123,14 @@ async fn send(deposed: &Deposed, request: &str) -> Option<Reason> {
             let mut partitions = old.queue_stats(&context, &group(), Some(&topic)).await.unwrap();
             partitions.remove(0).summary.err().map(|failure| failure.reason)
         }
-        "queue policy" => refusal(old.queues.policy_here(shard, &group()).await),
+        "queue policy" => refusal(
+            crate::forward::Request::handle(
+                manager::policy::GetPolicy { group: group(), shard },
+                &old.queues,
+                Duration::MAX,
+            )
+            .await,
+        ),
         "queue groups" => {
             omitted(old.list_queue_groups(&context, ListGroups::default()).await.unwrap().groups.is_empty())
         }

@@ -162,10 +162,13 @@ async fn a_group_asks_for_the_same_in_topics_that_come_later() {
     let taken = node.broker.pull(&context(), Pull { topic: later.clone(), ..pull(1) }).await.unwrap();
     assert_eq!(offsets(&taken), [0]);
     let shard = node.broker.routes().topics[&later].partitions[0].shard;
-    assert_eq!(node.broker.queues.policy_of(&group(), shard).await.unwrap(), Some(policy));
+    assert_eq!(node.broker.queues.definition_of(&group(), shard).await.unwrap().unwrap().policy, policy);
     // A change is for all of them, whichever are named.
     configure(&node.broker, Policy::default()).await;
-    assert_eq!(node.broker.queues.policy_of(&group(), shard).await.unwrap(), Some(Policy::default()));
+    assert_eq!(
+        node.broker.queues.definition_of(&group(), shard).await.unwrap().unwrap().policy,
+        Policy::default()
+    );
 }
 
 #[tokio::test(start_paused = true)]

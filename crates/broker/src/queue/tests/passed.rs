@@ -137,7 +137,7 @@ async fn retention_passes_every_kind_of_job_and_keeps_up_afterwards() {
             append(&node, &values.map(|value| record(value, None))).await;
         }
         let shard = first_shard(broker);
-        let queue = broker.queues.pulled_partition(shard.id(), &group(), false).await.unwrap();
+        let queue = broker.queues.open_partition(shard.id(), &group(), false).await.unwrap();
         let mut jobs = take(broker, 4).await;
         assert_eq!(settle(broker, says(&jobs.remove(2), Outcome::Acknowledge)).await, None);
         if let Kind::Replayed = kind {
@@ -205,7 +205,7 @@ async fn deliveries_do_not_wait_for_all_copies_of_a_large_batch() {
     work(broker, 900 - RETRIED, 1_000).await;
 
     // The lock is fair, so this task runs between any two pages.
-    let queue = broker.queues.pulled_partition(first_shard(broker).id(), &group(), false).await.unwrap();
+    let queue = broker.queues.open_partition(first_shard(broker).id(), &group(), false).await.unwrap();
     let mut positions = std::collections::BTreeSet::new();
     let mut progress = queue.shard.watch_progress();
     let watch = async {

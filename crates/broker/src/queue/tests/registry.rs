@@ -61,8 +61,11 @@ async fn a_partition_applies_the_changes_and_the_deletion_that_it_missed() {
             "clients must not retry the deletion"
         );
         cluster.restart(NodeId(3), LevelRange::SUPPORTED).await;
-        until("the copy", async || broker.queues.policy_of(&group(), shard).await.as_ref() == Ok(&expected))
-            .await;
+        until("the copy", async || {
+            broker.queues.definition_of(&group(), shard).await.map(|found| found.map(|of| of.policy)).as_ref()
+                == Ok(&expected)
+        })
+        .await;
     }
     tokio::time::sleep(SOON).await;
     assert!(broker.core.read_controller(|state| state.queue_groups().all().is_empty()).unwrap());

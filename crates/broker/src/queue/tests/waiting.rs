@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 /// Workers that wait until something changes. Each answers whether it was woken for a record.
 async fn waiting(node: &Node, count: usize) -> JoinSet<Option<First>> {
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let queue = node.broker.queues.pulled_partition(shard, &group(), false).await.unwrap();
+    let queue = node.broker.queues.open_partition(shard, &group(), false).await.unwrap();
     assert!(!node.broker.queues.has_records(&queue, Side::Stable).await.unwrap());
     let mut workers = JoinSet::new();
     for _ in 0..count {
@@ -96,7 +96,7 @@ async fn no_reader_spins_on_an_unreadable_partition_beside_an_empty_one() {
     node.produce(batch(&topic, &["a"], None)).await.unwrap();
     let shard = node.broker.routes().topics[&topic].partitions[0].shard;
     // The record is ready for delivery, but no cache has it.
-    let queue = node.broker.queues.pulled_partition(shard, &group(), false).await.unwrap();
+    let queue = node.broker.queues.open_partition(shard, &group(), false).await.unwrap();
     assert!(node.broker.queues.has_records(&queue, Side::Stable).await.unwrap());
     let row = until("the index row", async || node.store.index_floor(shard, Offset(0)).unwrap()).await;
     node.store.set_damaged(shard, Damage::Entry(row.log_index), true);

@@ -1,7 +1,7 @@
 //! Evaluates a filter on decoded batches, and caches compiled filters.
 
 use super::batch::DecodedBatch;
-use super::run::Run;
+use super::run::{Run, push_run};
 use flotilla_filter::Filter;
 use flotilla_types::{Monotonic, Offset};
 use parking_lot::Mutex;
@@ -45,14 +45,6 @@ impl Excluded {
     }
 }
 
-pub(in crate::queue) fn excluded_runs(
-    filter: &Filter,
-    from: Offset,
-    batches: &[Arc<DecodedBatch>],
-) -> Vec<Run> {
-    runs_where(from, batches, |batch, offset| !batch.matches(filter, offset))
-}
-
 /// The records from `from` on that `is_selected` accepts.
 pub(in crate::queue) fn runs_where(
     from: Offset,
@@ -62,10 +54,7 @@ pub(in crate::queue) fn runs_where(
     let mut runs: Vec<Run> = Vec::new();
     for batch in batches {
         for offset in batch.offsets(from).filter(|offset| is_selected(batch, *offset)) {
-            match runs.last_mut() {
-                Some(last) if last.1 == offset => last.1 = offset.next(),
-                _ => runs.push((offset, offset.next())),
-            }
+            push_run(&mut runs, (offset, offset.next()));
         }
     }
     runs

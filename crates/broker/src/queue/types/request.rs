@@ -201,14 +201,22 @@ pub enum Outcome {
 }
 
 impl Settlement {
+    pub(in crate::queue) const fn new(id: Bytes, outcome: Outcome) -> Self {
+        Self { id, outcome, delay: None, reason: String::new(), unprocessed: false }
+    }
+
+    /// Releases a record that has not reached its worker.
+    pub(in crate::queue) fn unsent(id: Bytes) -> Self {
+        Self { unprocessed: true, ..Self::new(id, Outcome::Release) }
+    }
+
     pub(in crate::queue) fn is_unprocessed(&self) -> bool {
         self.unprocessed && self.outcome == Outcome::Release
     }
 
     /// The reason, cut between two characters.
     pub(in crate::queue) fn short_reason(&self) -> String {
-        let end = (0..=REASON_MAX.min(self.reason.len())).rev().find(|at| self.reason.is_char_boundary(*at));
-        self.reason[..end.unwrap_or(0)].to_owned()
+        self.reason[..self.reason.floor_char_boundary(REASON_MAX)].to_owned()
     }
 }
 

@@ -7,7 +7,7 @@ use crate::forward::{RequestError, Retry, Wire, declare_request};
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::{QueuePartition, configure};
 use crate::queue::types::request::is_default;
-use crate::queue::types::run::{RUNS_MAX, Run};
+use crate::queue::types::run::{RUNS_MAX, Run, push_run};
 use crate::queue::{Error, QueueManager};
 use flotilla_machine::queue::parked::{Job, Place};
 use flotilla_machine::queue::{Command, End, Outcome, Queue, Refusal, Settlement};
@@ -124,7 +124,7 @@ impl QueueManager {
 
 /// The selected records that expire after `now`, and at or before their new due time.
 #[derive(Default)]
-struct Expiring {
+pub(super) struct Expiring {
     now: TimestampMs,
     due: TimestampMs,
     jobs: BTreeMap<Offset, TimestampMs>,
@@ -137,8 +137,10 @@ impl Expiring {
 
     fn add(&mut self, found: &Matches, is_selected: impl Fn(Offset) -> bool) {
         for offset in offsets(&found.runs).filter(|at| is_selected(*at) && !found.excluded.contains(*at)) {
-            let batch = &found.batches[found.batches.partition_point(|batch| batch.end <= offset)];
-            let expiry = batch.record(offset).and_then(|of| record::Parts::read(&of).ok()?.expire_at_ms);
+            let expiry = found
+                .batch_of(offset)
+                .record(offset)
+                .and_then(|of| record::Parts::read(&of).ok()?.expire_at_ms);
             self.jobs.extend(expiry.filter(|at| self.now < *at && *at <= self.due).map(|at| (offset, at)));
         }
     }
@@ -190,10 +192,8 @@ impl QueuePartition {
             let mut state = self.lock();
             let end = |offset| {
                 let (lease, since) = state.table.lease(offset)?;
-                Some((
-                    (lease.holder, (offset, since)),
-                    Settlement::End { offset, since, how: End::Released { delay_ms } },
-                ))
+                let how = End::Released { delay_ms };
+                Some(((lease.holder, (offset, since)), Settlement::End { offset, since, how }))
             };
             let (leases, settlements) = leased.into_iter().filter_map(end).unzip();
             (leases, self.enqueue(&mut state, settlements))
@@ -201,8 +201,7 @@ impl QueuePartition {
         let (revoked, result) = self.report_lost(leases, responses).await;
         result?;
         if due.is_none() {
-            self.env.core.metrics.queue_cancelled.inc_by(revoked);
-            self.count("cancelled", revoked);
+            self.count_cancelled(revoked);
         }
         Ok(revoked)
     }
@@ -236,13 +235,11 @@ impl QueuePartition {
             match result {
                 Ok(_) => counts.cancelled += 1,
                 Err(Error::Rules(refusal)) if matches!(*refusal, Refusal::Full { .. }) => {
-                    let message = format!(
+                    let mut failure = refusal.describe().action(Action::Fail);
+                    failure.message = format!(
                         "{refusal}, so only some jobs were rescheduled; pause the group to postpone all of them"
                     );
-                    return Err(Error::remote(Failure {
-                        message,
-                        ..refusal.describe().action(Action::Fail)
-                    }));
+                    return Err(Error::remote(failure));
                 }
                 Err(Error::Rules(refusal)) => {
                     counts.leased += u64::from(matches!(*refusal, Refusal::Stale { .. }));
@@ -277,7 +274,10 @@ impl QueuePartition {
             }
         })?;
         if !validate_only && !ranges.is_empty() {
-            let settled = self.settle_cancelled(ranges).await?;
+            let (group, created, now) = (self.group.clone(), self.created, self.now());
+            let command = Command::Cancel { group, created, ranges: ranges.clone(), now };
+            let settled = self.settle_runs(command, ranges).await?;
+            self.count_cancelled(settled);
             // A lease that was not committed yet has not protected its record.
             counts.leased = counts.leased.saturating_sub(settled.saturating_sub(counts.cancelled));
             counts.cancelled = settled;
@@ -296,22 +296,13 @@ impl QueuePartition {
         let (group, created, now) = (self.group.clone(), self.created, self.now());
         let cancelled =
             self.settle_runs(Command::Drop { group, created, ranges: ranges.clone(), now }, ranges).await?;
-        self.env.core.trims.causes.lock().insert(self.id(), DropCause::Delay);
-        self.env.core.count_dropped(&self.shard, &self.group, cancelled);
+        self.core.trims.causes.lock().insert(self.id(), DropCause::Delay);
+        self.core.count_dropped(&self.shard, &self.group, cancelled);
         Ok(Cancelled { cancelled, ..Cancelled::default() })
     }
 
-    /// Returns the matching records, and the offset at which the search has ended.
-    pub(super) async fn find_unsettled(
-        &self,
-        target: &Match,
-        range: Run,
-    ) -> Result<(Vec<Run>, Offset), Error> {
-        self.search(target, range, &mut Expiring::default()).await
-    }
-
-    /// Like [`Self::find_unsettled`], and also collects the matches that expire before their new due time.
-    async fn search(
+    /// Returns the matching records, and the offset at which the search has ended. Also collects those that expire early.
+    pub(super) async fn search(
         &self,
         target: &Match,
         (mut from, to): Run,
@@ -343,10 +334,7 @@ impl QueuePartition {
                 expiring.add(&found, |_| true);
             }
             for offset in offsets(&found.runs).filter(|offset| !found.excluded.contains(*offset)) {
-                match runs.last_mut() {
-                    Some(last) if last.1 == offset => last.1 = offset.next(),
-                    _ => runs.push((offset, offset.next())),
-                }
+                push_run(&mut runs, (offset, offset.next()));
             }
             from = found.end;
         }
@@ -363,32 +351,24 @@ impl QueuePartition {
             {
                 state.backlog.revisit_now((*from, *to));
             }
-            let known: Vec<Offset> = runs
-                .iter()
-                .flat_map(|run| state.table.fields_between(*run))
-                .map(|(offset, _)| offset)
-                .collect();
-            known.into_iter().for_each(|offset| state.table.limit(offset, false, now));
+            let known =
+                runs.iter().flat_map(|run| state.table.fields_between(*run)).map(|(offset, _)| offset);
+            Vec::from_iter(known).into_iter().for_each(|offset| state.table.limit(offset, false, now));
             state.table.must_park()
         };
         while must_park && self.park_outgoing().await? {}
         Ok(())
     }
 
-    /// The caller holds the delivery lock. Returns the number of settled records.
-    async fn settle_cancelled(&self, ranges: Vec<Run>) -> Result<u64, Error> {
-        let (group, created, now) = (self.group.clone(), self.created, self.now());
-        let records =
-            self.settle_runs(Command::Cancel { group, created, ranges: ranges.clone(), now }, ranges).await?;
-        self.env.core.metrics.queue_cancelled.inc_by(records);
-        self.count("cancelled", records);
-        Ok(records)
+    fn count_cancelled(&self, jobs: u64) {
+        self.core.metrics.queue_cancelled.inc_by(jobs);
+        self.count("cancelled", jobs);
     }
 
     /// Proposes a command that settles these ranges, and removes them from the table.
     async fn settle_runs(&self, command: Command, ranges: Vec<Run>) -> Result<u64, Error> {
         let now = self.now();
-        let Outcome::Skipped { records } = configure(&self.env.core, &self.shard, command).await? else {
+        let Outcome::Skipped { records } = configure(&self.core, &self.shard, command).await? else {
             return Err(Error::unexpected("a cancellation"));
         };
         let mut table = self.table();

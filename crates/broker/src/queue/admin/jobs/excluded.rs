@@ -1,5 +1,6 @@
 //! Counts the unsettled jobs that a new filter would exclude.
 
+use super::change::Expiring;
 use super::selection::{Match, offsets};
 use crate::queue::types::run::Run;
 use crate::queue::{Error, QueueManager};
@@ -20,9 +21,9 @@ impl QueueManager {
         let queue = self.serve(shard, group).await?;
         let (start, end) = (queue.read_state(Queue::start)?, queue.shard.progress().high_watermark);
         // A negated filter would not match the records that lack a field.
-        let (all, searched) = queue.find_unsettled(&Match::All, (start, end)).await?;
-        let (kept, searched) =
-            queue.find_unsettled(&Match::Filter(filter), (start, searched.min(end))).await?;
+        let none = &mut Expiring::default();
+        let (all, searched) = queue.search(&Match::All, (start, end), none).await?;
+        let (kept, searched) = queue.search(&Match::Filter(filter), (start, searched.min(end)), none).await?;
         let kept: BTreeSet<Offset> = offsets(&kept).collect();
         let excluded = offsets(&all).filter(|offset| *offset < searched && !kept.contains(offset));
         let excluded: Vec<Run> = excluded.map(|offset| (offset, offset.next())).collect();

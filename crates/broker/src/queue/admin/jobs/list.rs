@@ -43,20 +43,7 @@ impl QueuePartition {
                 if jobs.len() >= request.limit as usize {
                     return offset;
                 }
-                let batch = &found.batches[found.batches.partition_point(|batch| batch.end <= offset)];
-                let (is_excluded, is_uncommitted) = (
-                    found.excluded.contains(offset),
-                    found.uncommitted.binary_search(&batch.base_offset).is_ok(),
-                );
-                let stored = Stored {
-                    batch,
-                    offset,
-                    is_excluded,
-                    is_uncommitted,
-                    parked: parked.get(&offset),
-                    now,
-                    ahead,
-                };
+                let stored = Stored { found, offset, parked: parked.get(&offset), now, ahead };
                 jobs.extend(stored.describe(state, self.place.partition, &request.states));
             }
             found.end

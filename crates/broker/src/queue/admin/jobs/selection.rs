@@ -82,6 +82,12 @@ pub(super) struct Matches {
     pub end: Offset,
 }
 
+impl Matches {
+    pub fn batch_of(&self, offset: Offset) -> &DecodedBatch {
+        &self.batches[self.batches.partition_point(|batch| batch.end <= offset)]
+    }
+}
+
 type Predicate = Box<dyn Fn(&DecodedBatch, Offset) -> bool + Send>;
 
 impl QueueManager {
@@ -98,14 +104,11 @@ impl QueueManager {
         if let Some(JobSelector::Filter(filter)) = selector {
             flotilla_filter::check_change(None, Some(filter.as_str())).map_err(Error::remote)?;
         }
-        let shards = self.shards_of([topic.clone()].into_iter())?;
+        let shards: Vec<_> = self.topic_route(topic)?.partitions.iter().map(|placed| placed.shard).collect();
         let remaining = match (token, selector) {
             (_, Some(JobSelector::Offsets(offsets))) if !(1..=OFFSETS_MAX).contains(&offsets.len()) => {
-                return Err(Error::invalid(
-                    "offsets",
-                    offsets.len(),
-                    format!("1 to {OFFSETS_MAX} positions"),
-                ));
+                let expected = format!("1 to {OFFSETS_MAX} positions");
+                return Err(Error::invalid("offsets", offsets.len(), expected));
             }
             ("", Some(JobSelector::Offsets(offsets))) => {
                 offsets.iter().map(|(partition, _)| (*partition, None)).collect()
@@ -139,10 +142,8 @@ impl QueueManager {
             }
         }
         let message = format!("queue group {group} does not exist in topic {topic}");
-        Err(Error::remote(
-            unknown
-                .unwrap_or_else(|| Failure::new(Reason::NotFound, message).with("resource", "queue group")),
-        ))
+        let missing = Failure::new(Reason::NotFound, message).with("resource", "queue group");
+        Err(Error::remote(unknown.unwrap_or(missing)))
     }
 
     /// The group in a partition whose leadership is confirmed. A request for jobs never adds a topic to a group's record.
@@ -154,7 +155,7 @@ impl QueueManager {
     ) -> Result<Arc<QueuePartition>, Error> {
         let (_, led) = self.led_place(shard)?;
         if !self.has_queue_records() {
-            self.ensure_group(shard, group, true).await?;
+            self.ensure_group(shard, group, true, None).await?;
         } else if crate::queue::partition::read_queue(&led, group, |_| ()).is_none() {
             self.sync_group(shard, group).await?;
         }
@@ -201,7 +202,7 @@ impl QueuePartition {
                 batch.record(offset).is_some_and(|of| record::find_message_id(&of) == Ok(Some(id.as_bytes())))
             }),
             Match::Filter(text) => {
-                let filter = self.env.log.filters.compile(text, self.env.clock.monotonic());
+                let filter = self.log.filters.compile(text, self.core.clock.monotonic());
                 let filter =
                     filter.map_err(|error| Error::invalid("filter", error.to_string(), "a valid filter"))?;
                 Box::new(move |batch, offset| batch.matches(&filter, offset))
@@ -211,22 +212,19 @@ impl QueuePartition {
         let ((batches, end), uncommitted) = if let Some(copy) = self.copy_to_match(target, range).await? {
             ((copy, from.next()), Vec::new())
         } else if from < self.version().end {
-            (self.env.log.read_records(&self.shard, from, bytes).await?, Vec::new())
+            (self.log.read_records(&self.shard, from, bytes).await?, Vec::new())
         } else {
-            self.env.log.reader.read_unstable(&self.shard, from, bytes).await?
+            self.log.reader.read_unstable(&self.shard, from, bytes).await?
         };
         let records = (to.get() - from.get()) as usize;
         let batches: Vec<_> = batches.into_iter().map(|batch| batch.limit(from, records)).collect();
-        let excluded = self
-            .env
-            .log
-            .find_excluded(self.read_state(|state| state.settings().clone())?, from, &batches)
-            .await?;
+        let settings = self.read_state(|state| state.settings().clone())?;
+        let excluded = self.log.find_excluded(settings, from, &batches).await?;
         let search = move || {
             let runs = runs_where(from, &batches, |batch, offset| offset < to && is_match(batch, offset));
             Matches { runs, batches, uncommitted, excluded, end: end.min(to) }
         };
-        Ok(self.env.core.pool.run(search).await.map_err(|full| fetch::Error::Overloaded(full.0))?)
+        Ok(self.core.pool.run(search).await.map_err(|full| fetch::Error::Overloaded(full.0))?)
     }
 }
 
@@ -273,10 +271,8 @@ fn parse_token(token: &str) -> Option<Remaining> {
             return Some((PartitionId(part.parse().ok()?), None));
         };
         let (from, to) = range.split_once('-')?;
-        Some((
-            PartitionId(partition.parse().ok()?),
-            Some((Offset(from.parse().ok()?), Offset(to.parse().ok()?))),
-        ))
+        let range = (Offset(from.parse().ok()?), Offset(to.parse().ok()?));
+        Some((PartitionId(partition.parse().ok()?), Some(range)))
     };
     token.split(',').map(parse).collect()
 }

@@ -1,6 +1,6 @@
 //! Derives the state of a job from its record and from the replicated state of its group.
 
-use crate::queue::types::batch::DecodedBatch;
+use super::selection::Matches;
 use crate::queue::types::stack;
 use flotilla_machine::queue::{Cause, Fate, Queue, Record, Standing, parked};
 use flotilla_types::trace::Carried;
@@ -101,10 +101,8 @@ pub struct Job {
 
 /// A stored record, and what the leader knows about it besides the group's state.
 pub(super) struct Stored<'a> {
-    pub batch: &'a DecodedBatch,
+    pub found: &'a Matches,
     pub offset: Offset,
-    pub is_excluded: bool,
-    pub is_uncommitted: bool,
     /// Its row, if it is parked.
     pub parked: Option<&'a parked::Job>,
     pub now: TimestampMs,
@@ -115,7 +113,8 @@ pub(super) struct Stored<'a> {
 impl Stored<'_> {
     /// Returns `None` if `states` has entries, but not the job's.
     pub fn describe(&self, queue: &Queue, partition: PartitionId, states: &[JobState]) -> Option<Job> {
-        let (offset, bytes) = (self.offset, self.batch.record(self.offset).unwrap_or_default());
+        let (offset, batch) = (self.offset, self.found.batch_of(self.offset));
+        let bytes = batch.record(offset).unwrap_or_default();
         let (standing, none) = (queue.standing(offset, self.parked), Record::default());
         let parts = record::Parts::read(&bytes).ok();
         let record = match &standing {
@@ -125,12 +124,8 @@ impl Stored<'_> {
         };
         let times = parts.as_ref().filter(|_| !record.is_replayed);
         let deliver_at = times.and_then(|parts| parts.deliver_at_ms).filter(|_| record.due().is_none());
-        let due = self
-            .batch
-            .append_time
-            .max(record.ready_at)
-            .saturating_sub(self.ahead)
-            .max(deliver_at.unwrap_or(0));
+        let due =
+            batch.append_time.max(record.ready_at).saturating_sub(self.ahead).max(deliver_at.unwrap_or(0));
         let expires = times.and_then(|parts| parts.expire_at_ms);
         let state = self.state(queue, (&standing, record), due, expires.is_some_and(|at| at <= self.now));
         if !states.is_empty() && !states.contains(&state) {
@@ -156,7 +151,7 @@ impl Stored<'_> {
             key: parts.as_ref().and_then(|parts| parts.key).map(start_of),
             message_id: String::from_utf8_lossy(&message_id).into_owned(),
             trace_id: trace.map(|context| context.trace.to_string()).unwrap_or_default(),
-            enqueued: Some(self.batch.append_time),
+            enqueued: Some(batch.append_time),
         })
     }
 
@@ -168,6 +163,7 @@ impl Stored<'_> {
         is_expired: bool,
     ) -> JobState {
         let is_known = queue.tracking().is_some_and(|start| self.offset >= start.fates_from);
+        let base_offset = self.found.batch_of(self.offset).base_offset;
         match (standing, &record.dead) {
             (Standing::Deleted, _) => JobState::Deleted,
             (_, Some(death)) if death.cause == Cause::Expired => JobState::Expired,
@@ -176,9 +172,9 @@ impl Stored<'_> {
             (Standing::Settled(Some(Fate::Cancelled)), _) => JobState::Cancelled,
             (Standing::Settled(Some(Fate::Skipped)), _) => JobState::Skipped,
             (Standing::Settled(_), _) if !is_known => JobState::Settled,
-            _ if self.is_excluded && !record.is_replayed => JobState::Skipped,
+            _ if self.found.excluded.contains(self.offset) && !record.is_replayed => JobState::Skipped,
             (Standing::Settled(_), _) => JobState::Finished,
-            _ if self.is_uncommitted => JobState::Uncommitted,
+            _ if self.found.uncommitted.binary_search(&base_offset).is_ok() => JobState::Uncommitted,
             _ if is_expired => JobState::Expired,
             _ if due > self.now && (record.failures == 0 || record.due() == Some(record.ready_at)) => {
                 JobState::Delayed

@@ -1,14 +1,15 @@
 //! Lists queue groups by querying the leaders of partitions, while the controller is unavailable or lacks their records.
 
 use super::{ListedQueue, Listing, visible_groups};
-use crate::core::of_queues;
 use crate::forward::{Wire, declare_request};
-use crate::queue::manager::policy::PolicyDto;
-use crate::queue::{Error, QueueManager};
-use flotilla_machine::partitions::Partition;
-use flotilla_types::{GroupId, ShardId, TimestampMs, TopicName};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::queue::{Error, QueueManager, read_queue};
+use flotilla_raft::Shard;
+use flotilla_types::{GroupId, ShardId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
+
+type Led = BTreeMap<ShardId, Arc<Shard>>;
 
 declare_request! {
     /// Lists up to `limit + 1` groups of the partitions that a node leads, ordered by name.
@@ -21,10 +22,11 @@ declare_request! {
     }
     wire: Wire::queue("List", "Listed"),
     handle: |request, queues: &QueueManager| -> Vec<ListedQueue> {
-        match request.shard {
-            Some(shard) => queues.list_partition(shard).await,
-            None => queues.list_here(request.after.as_ref(), request.limit as usize).await,
-        }
+        let (led, limit) = match request.shard {
+            Some(id) => (BTreeMap::from([(id, queues.confirmed_place(id).await?.1)]), u32::MAX),
+            None => (queues.confirmed_with_groups().await?, request.limit),
+        };
+        Ok(queues.list_here(&led, request.after.as_ref(), limit as usize))
     }
 }
 
@@ -42,88 +44,47 @@ impl QueueManager {
         let unchecked = routes.topics.values().filter(|topic| topic.partitions.iter().any(is_unchecked));
         let unchecked = unchecked.map(|topic| topic.name.clone()).collect();
         let mut found: BTreeMap<GroupId, ListedQueue> = BTreeMap::new();
-        for groups in responses.into_values() {
-            for group in groups {
-                match found.get_mut(&group.group) {
-                    Some(known) => {
-                        known.is_used |= group.is_used;
-                        known.paused_until = known.paused_until.max(group.paused_until);
-                        known.topics.extend(group.topics);
-                    }
-                    None => _ = found.insert(group.group.clone(), group),
-                }
-            }
+        for group in responses.into_values().flatten() {
+            let known = found.entry(group.group.clone()).or_insert_with(|| group.clone());
+            known.is_used |= group.is_used;
+            known.paused_until = known.paused_until.max(group.paused_until);
+            known.topics.extend(group.topics);
         }
         (found, unchecked)
     }
 
-    /// The groups of one partition that this node leads.
-    async fn list_partition(&self, id: ShardId) -> Result<Vec<ListedQueue>, Error> {
-        let (place, shard) = self.confirmed_place(id).await?;
-        let listed = |group| {
-            let topics = BTreeSet::from([place.topic.clone()]);
-            ListedQueue {
-                workers: 0,
-                group,
-                topics,
-                is_used: false,
-                lag: None,
-                paused_until: None,
-                policy: None,
-                warnings: Vec::new(),
-            }
-        };
-        Ok(visible_groups(&shard).into_iter().map(listed).collect())
-    }
-
-    /// The first groups after a name in the partitions that this node leads, and one more than `limit`.
-    async fn list_here(&self, after: Option<&GroupId>, limit: usize) -> Result<Vec<ListedQueue>, Error> {
-        let routes = self.routes();
-        let mut found: BTreeMap<GroupId, BTreeSet<TopicName>> = BTreeMap::new();
-        // A deposed leader could list a deleted group. A partition without groups adds nothing either way.
-        let has_groups = |id: &ShardId| {
-            let any = |partition: &Partition| partition.queues().iter().next().is_some();
-            self.led(*id).is_some_and(|shard| shard.read(|state| state.partition().is_some_and(any)))
-        };
-        let ids: Vec<_> = routes.partitions().map(|(_, _, placed)| placed.shard).filter(has_groups).collect();
+    /// A deposed leader could list a deleted group. A partition without groups adds nothing either way.
+    async fn confirmed_with_groups(&self) -> Result<Led, Error> {
+        let has_groups = |id: &ShardId| self.led(*id).is_some_and(|shard| !visible_groups(&shard).is_empty());
+        let ids: Vec<_> =
+            self.routes().partitions().map(|(.., placed)| placed.shard).filter(has_groups).collect();
         let (count, led) = (ids.len(), self.confirmed_shards(ids).await);
         if led.len() < count {
             return Err(Error::Unavailable("the leadership of a partition is not confirmed".to_owned()));
         }
-        for (topic, _, placed) in routes.partitions() {
-            let Some(shard) = led.get(&placed.shard) else { continue };
-            for name in
-                visible_groups(shard).into_iter().filter(|name| after.is_none_or(|after| name > after))
-            {
-                if found.len() > limit && found.last_key_value().is_some_and(|(last, _)| name > *last) {
-                    break;
-                }
-                found.entry(name).or_default().insert(topic.name.clone());
-                if found.len() > limit + 1 {
+        Ok(led)
+    }
+
+    /// The first groups after a name, and one more than `limit`.
+    fn list_here(&self, led: &Led, after: Option<&GroupId>, limit: usize) -> Vec<ListedQueue> {
+        let (routes, used, now) = (self.routes(), self.local.used(), self.clock.wall());
+        let mut found = BTreeMap::new();
+        for (shard, (topic, ..)) in
+            led.values().filter_map(|shard| Some((shard, routes.of_shard(shard.id())?)))
+        {
+            for group in visible_groups(shard).into_iter().filter(|group| Some(group) > after) {
+                let listed = found.entry(group.clone()).or_insert_with(|| ListedQueue::new(group.clone()));
+                listed.topics.insert(topic.name.clone());
+                listed.is_used = used.contains(&group);
+                read_queue(shard, &group, |queue| {
+                    listed.paused_until = listed.paused_until.max(queue.paused_until(now));
+                    listed.policy = Some((&queue.definition()).into());
+                });
+                if found.len() - 1 > limit {
                     found.pop_last();
                 }
             }
         }
-        let (used, now) = (self.local.used(), self.clock.wall());
-        let pauses = led.values().flat_map(|shard| of_queues(shard, |queue| queue.paused_until(now)));
-        let pauses: BTreeMap<GroupId, TimestampMs> = pauses.collect();
-        let policies =
-            led.values().flat_map(|shard| of_queues(shard, |queue| Some(PolicyDto::from(queue.policy()))));
-        let mut policies: BTreeMap<GroupId, PolicyDto> = policies.collect();
-        let listed = |(group, topics): (GroupId, BTreeSet<TopicName>)| {
-            let (is_used, paused_until) = (used.contains(&group), pauses.get(&group).copied());
-            let policy = policies.remove(&group);
-            ListedQueue {
-                group,
-                topics,
-                is_used,
-                workers: 0,
-                lag: None,
-                paused_until,
-                policy,
-                warnings: Vec::new(),
-            }
-        };
-        Ok(found.into_iter().map(listed).collect())
+        found.into_values().collect()
     }
 }

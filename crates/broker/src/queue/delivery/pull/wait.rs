@@ -6,7 +6,6 @@ use crate::queue::partition::watch::{CHECK_INTERVAL, Watch};
 use crate::queue::types::error::Error;
 use crate::queue::types::request::{Pull, Side, is_default};
 use flotilla_types::{GroupId, NodeId, ShardId};
-use prometheus_client::metrics::gauge::Gauge;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,27 +31,18 @@ declare_request! {
     }
 }
 
-/// Counts a pull in the gauge until it is dropped.
-struct Counted<'a>(&'a Gauge);
-
-impl Drop for Counted<'_> {
-    fn drop(&mut self) {
-        self.0.dec();
-    }
-}
-
 impl QueueManager {
     /// Returns the leader that may have a record, or `None` if the caller has to query all of them.
     pub(super) async fn wait_in_line(self: &Arc<Self>, pull: &Pull, timeout: Duration) -> Option<NodeId> {
         self.metrics.queue_waiting.inc();
-        let _counted = Counted(&self.metrics.queue_waiting);
-        let place = self.local.pull_lines.join(&pull.group, &pull.topic, pull.side);
+        let _counted = scopeguard::guard((), |()| _ = self.metrics.queue_waiting.dec());
+        let line = self.local.pull_lines.join(&pull.group, &pull.topic, pull.side);
         let poll = |node, shards| {
             let wait = Wait { group: pull.group.clone(), shards, max_wait: WAIT_MAX, side: pull.side };
             Arc::clone(self).poll_leader(node, wait)
         };
         let woken = async {
-            let mut polls = place.polls.lock().await;
+            let mut polls = line.lock().await;
             let leaders = self.leaders_of(&BTreeSet::from([&pull.topic])).ok()?;
             let node = polls.next(leaders, &self.runtime, poll).await;
             if node.is_none() {
@@ -88,14 +78,14 @@ impl QueueManager {
         let (started, timeout) = (self.clock.monotonic(), timeout.min(self.config.fetch_wait_max));
         let mut queues = Vec::with_capacity(shards.len());
         for shard in shards {
-            queues.push(self.pulled_partition(*shard, group, true).await?);
+            queues.push(self.open_partition(*shard, group, true).await?);
         }
         let mut first = None;
         loop {
             let watch = Watch::new(&queues, side);
             for queue in &queues {
                 queue.check_led()?;
-                if !queue.lock().is_idle(CHECK_INTERVAL) && self.has_records(queue, side).await? {
+                if !queue.lock().is_idle(CHECK_INTERVAL) && self.has_records(queue, side, false).await? {
                     return Ok(());
                 }
             }

@@ -7,11 +7,11 @@ use crate::queue::delivery::isolation::{GetLoad, Load};
 use crate::queue::delivery::offer::Offer;
 use crate::queue::delivery::priorities::{Priorities, Turn};
 use crate::queue::delivery::pull::{RECORDS_MAX, record_budget};
-use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::QueuePartition;
 use crate::queue::partition::watch::{CHECK_INTERVAL, First};
-use crate::queue::table::Holder;
+use crate::queue::table::Acquire;
 use crate::queue::{Delivery, Error};
+use flotilla_machine::queue::Settings;
 use flotilla_types::TimestampMs;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -123,11 +123,11 @@ impl Receiver {
                 return Ok(Round::default());
             }
         }
-        let (first, priorities) = (self.next.fetch_add(1, Ordering::Relaxed), self.priorities().await?);
+        let (first, (priorities, spread)) =
+            (self.next.fetch_add(1, Ordering::Relaxed), self.compare().await?);
         // A worker that has drained for an isolated record must receive it before the records of other partitions.
         let has_isolated =
             |queue: &Arc<QueuePartition>| held == 0 && queue.table().has_isolated(self.options.side);
-        let spread = self.spread().await?;
         let turns =
             priorities.turns(queues, (first, &spread), |queue| [queue.id()], has_isolated).into_iter();
         Ok(Round { turns, is_uneven: spread != Spread::default(), is_idle, within, outranked })
@@ -144,18 +144,11 @@ impl Receiver {
             if queue.lock().is_idle(CHECK_INTERVAL) {
                 continue;
             }
-            let request = AcquireRequest {
-                holder: self.worker.holder,
-                records: room.records.min(RECORDS_MAX),
-                bytes: room.bytes.min(record_budget(room.records)),
-                allow_oversized: true,
-                is_idle: round.is_idle,
-                stream: Some(self.number),
-                lease: None,
-                min_priority,
-                left_out,
-                options: self.options,
-            };
+            let (holder, records) = (self.worker.holder, room.records.min(RECORDS_MAX));
+            let (is_idle, options) = (round.is_idle, self.options);
+            let acquire = Acquire { holder, records, is_idle, min_priority, left_out, options };
+            let (bytes, stream) = (room.bytes.min(record_budget(room.records)), Some(self.number));
+            let request = AcquireRequest { acquire, bytes, allow_oversized: true, stream, lease: None };
             let (manager, source) = (Arc::clone(&self.manager), Arc::clone(&queue));
             let mut offer = self.in_task(async move { manager.offer(&source, &request).await }).await??;
             if !offer.deliveries.is_empty() {
@@ -240,64 +233,36 @@ impl Receiver {
         }
     }
 
-    /// Includes the worker's other streams in all topics of the group, unless this one has no job that they could outrank.
-    async fn priorities(&self) -> Result<Priorities, Error> {
-        if self.queues.first().is_none_or(|queue| queue.table().settings().priority_by.is_none()) {
-            return Ok(Priorities::default());
-        }
-        let (manager, group) = (Arc::clone(&self.manager), self.group.clone());
-        let (holder, side, now) = (self.worker.holder, self.options.side, manager.clock.wall());
-        self.queues.iter().for_each(|queue| queue.table().record_demand(holder, now));
-        let all = self.all_leaders()?;
-        let count = all.values().map(Vec::len).sum::<usize>();
-        if count < 2 {
-            return Ok(Priorities::default());
-        }
-        let own = Leaders::from([(manager.info.id, self.queues.iter().map(|queue| queue.id()).collect())]);
-        let has_others = count > self.queues.len();
-        let connected = self.connected();
-        self.in_task(async move {
-            match manager.priorities(&group, own, side, Some(holder)).await {
-                own if has_others && own.best().is_some() => {
-                    manager.priorities(&group, all, side, connected).await
-                }
-                own => own,
-            }
-        })
-        .await
-    }
-
-    /// Includes the worker's other streams, like `priorities`.
-    async fn spread(&self) -> Result<Spread, Error> {
+    /// Compares the next jobs of the worker's streams in all topics of the group, unless this stream has none.
+    async fn compare(&self) -> Result<(Priorities, Spread), Error> {
+        let has = |setting: fn(&Settings) -> bool| {
+            self.queues.first().is_some_and(|of| setting(of.table().settings()))
+        };
+        let (by_priority, by_tenant) = (has(|of| of.priority_by.is_some()), has(|of| of.fair_by.is_some()));
         let (holder, side, now) = (self.worker.holder, self.options.side, self.manager.clock.wall());
-        if self.queues.first().is_none_or(|queue| queue.table().settings().fair_by.is_none()) {
-            return Ok(Spread::default());
+        if by_priority || by_tenant {
+            self.queues.iter().for_each(|queue| queue.table().record_demand(holder, now));
         }
-        self.queues.iter().for_each(|queue| queue.table().record_demand(holder, now));
-        if self.manager.is_spread_evenly(&self.group) {
-            return Ok(Spread::default());
+        if !by_priority && (!by_tenant || self.manager.is_spread_evenly(&self.group)) {
+            return Ok(Default::default());
         }
-        let own = self.queues.iter().map(|queue| queue.id()).collect();
         let (manager, group) = (Arc::clone(&self.manager), self.group.clone());
-        let (leaders, connected) = (self.all_leaders()?, self.connected());
+        let topics = manager.topics_of(&manager.queue_record(&group));
+        let all = manager
+            .leaders_of(&self.queues.iter().map(|queue| &queue.place.topic).chain(&topics).collect())?;
+        if all.values().map(Vec::len).sum::<usize>() < 2 {
+            return Ok(Default::default());
+        }
+        let mut own = self.queues.iter().map(|queue| queue.id()).collect::<Vec<_>>().into_iter();
+        // The worker may not have opened its other streams yet.
+        let connected = (manager.clock.monotonic().since(self.opened_at) >= STARTUP).then_some(holder);
         self.in_task(async move {
-            if manager.with_records(&group, own, side, Some(holder)).await.is_empty() {
-                return Spread::default();
+            if manager.next_with_records(&group, &mut own, side, Some(holder)).await.is_none() {
+                return Default::default();
             }
-            manager.spread(&group, leaders, side, connected).await
+            manager.compare(&group, all, (by_priority, by_tenant), side, connected).await
         })
         .await
-    }
-
-    /// The leaders of the partitions of all the group's topics.
-    fn all_leaders(&self) -> Result<Leaders, Error> {
-        let topics = self.manager.topics_of(&self.manager.queue_record(&self.group));
-        self.manager.leaders_of(&self.queues.iter().map(|queue| &queue.place.topic).chain(&topics).collect())
-    }
-
-    /// The worker, once it has had time to open its other streams.
-    fn connected(&self) -> Option<Holder> {
-        (self.manager.clock.monotonic().since(self.opened_at) >= STARTUP).then_some(self.worker.holder)
     }
 
     /// Runs work that takes a delivery lock, which a worker that does not read its stream would otherwise keep from the

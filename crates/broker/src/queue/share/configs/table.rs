@@ -60,9 +60,7 @@ pub(super) const FIELDS: [Field; 10] = [
         help: "Whether a dead letter has the key and the value of its record",
         expected: "true or false",
         get: |group| group.policy.copy_value.to_string(),
-        set: |group, text| {
-            text.to_ascii_lowercase().parse().ok().map(|value| group.policy.copy_value = value)
-        },
+        set: |group, text| parse_flag(text).map(|value| group.policy.copy_value = value),
     },
     Field {
         name: "share.release.backoff.ms",
@@ -90,30 +88,24 @@ pub(super) const FIELDS: [Field; 10] = [
         help: "Whether retention by time waits for the records that the group has not settled",
         expected: "true or false",
         get: |group| group.settings.holds_retention().to_string(),
-        set: |group, text| {
-            text.to_ascii_lowercase()
-                .parse()
-                .ok()
-                .map(|value| set_flag(&mut group.settings.hold_retention, value))
-        },
+        set: |group, text| set_flag(&mut group.settings.hold_retention, text),
     },
     Field {
         name: "errors.deadletterqueue.enable",
         help: "Whether failed records are stored as dead letters",
         expected: "true or false",
         get: |group| group.stores_dead_letters().to_string(),
-        set: |group, text| {
-            text.to_ascii_lowercase()
-                .parse()
-                .ok()
-                .map(|value| set_flag(&mut group.settings.dead_letters, value))
-        },
+        set: |group, text| set_flag(&mut group.settings.dead_letters, text),
     },
 ];
 
+fn parse_flag(text: &str) -> Option<bool> {
+    text.to_ascii_lowercase().parse().ok()
+}
+
 /// Sets a setting whose default is true.
-fn set_flag(setting: &mut Option<bool>, value: bool) {
-    *setting = (!value).then_some(false);
+fn set_flag(setting: &mut Option<bool>, text: &str) -> Option<()> {
+    parse_flag(text).map(|value| *setting = (!value).then_some(false))
 }
 
 /// A config that is read from the controller where it applies.
