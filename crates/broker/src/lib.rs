@@ -32,6 +32,7 @@ pub mod config;
 pub mod consent;
 pub mod context;
 mod core;
+mod effects;
 mod expiry;
 pub mod fetch;
 pub mod forward;

@@ -16,7 +16,6 @@
 //! | `manager` | `QueueManager`, which has the node's partitions and sends requests to other nodes |
 //! | `delivery` | streams, pulls and settlements |
 //! | `depth` | counts and ages of unsettled records |
-//! | `effects` | what a change of a topic or a group would delete |
 //! | `admin` | operations on groups and jobs |
 //! | `dead_letters`, `share` | dead letters, and Kafka's share groups |
 //! | `background` | lease expiry, sweeps and retention |
@@ -27,7 +26,6 @@ mod backlog;
 pub(crate) mod dead_letters;
 pub(crate) mod delivery;
 mod depth;
-pub(crate) mod effects;
 mod log;
 pub(crate) mod manager;
 mod partition;
@@ -61,13 +59,16 @@ pub use types::request::{
 };
 pub use types::stack::with_stack;
 
+pub(crate) use admin::stats::total_depth;
+pub(crate) use dead_letters::owner::owning_queue;
 pub(crate) use log::LogReader;
 pub(crate) use manager::{Local, QueueManager};
 pub(crate) use partition::{configure, read_queue};
 pub(crate) use state::decisions::released;
 pub(crate) use state::results::step_of;
-pub(crate) use types::names::{LETTERS_GROUP, check_group, topic_of as dead_letter_topic};
+pub(crate) use types::names::{LETTERS_GROUP, check_group, letters_group, topic_of as dead_letter_topic};
 pub(crate) use types::request::ReleaseUnsent;
+pub(crate) use types::run::Run;
 
 use crate::forward::Handler;
 
@@ -89,7 +90,6 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<delivery::settle::Settle>(),
     Handler::of::<delivery::stage::StageSettlements>(),
     Handler::of::<admin::stats::GetStats>(),
-    Handler::of::<effects::survey::Survey>(),
     Handler::of::<manager::recent_pulls::RememberPulls>(),
     Handler::of::<admin::list::partitions::ListQueues>(),
     Handler::of::<manager::policy::GetPolicy>(),
@@ -97,7 +97,6 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<admin::seek::SeekPartition>(),
     Handler::of::<admin::jobs::ChangeJobs>(),
     Handler::of::<manager::append_once::AppendOnce>(),
-    Handler::of::<admin::repartition::DedupWindow>(),
     Handler::of::<manager::read::ReadRecords>(),
     Handler::of::<dead_letters::list::GetLetters>(),
     Handler::of::<dead_letters::settle::Finish>(),

@@ -69,6 +69,7 @@ impl Broker {
             .or_else(|| message.route(groups::HANDLERS, &*self.groups))
             .or_else(|| message.route(transactions::HANDLERS, &*self.transactions))
             .or_else(|| message.route(queue::HANDLERS, &*self.queues))
+            .or_else(|| message.route(crate::effects::HANDLERS, &*self.queues))
             .or_else(|| message.route(queue::CONTROLLER_HANDLERS, &*self.core))
             .or_else(|| message.route(crate::schedules::HANDLERS, &*self.scheduler))
             .or_else(|| message.route(recovery::HANDLERS, &*self.recovery))

@@ -27,6 +27,7 @@ fn assert_covers_all_requests(covered: &[Wire]) {
     registered.extend(groups::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(transactions::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(queue::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(crate::effects::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(queue::CONTROLLER_HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(crate::schedules::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(recovery::HANDLERS.iter().map(|handler| handler.wire));

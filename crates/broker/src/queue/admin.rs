@@ -5,7 +5,6 @@ pub(crate) mod groups;
 pub(crate) mod jobs;
 pub(crate) mod list;
 mod overview;
-pub(crate) mod repartition;
 pub(crate) mod seek;
 pub(crate) mod stats;
 pub(crate) mod warnings;

@@ -90,7 +90,7 @@ struct LeaderView {
 
 impl QueueManager {
     /// Returns `None` if the partition has no such group.
-    pub(super) async fn depth_here(&self, shard: &Shard, group: &GroupId) -> Option<Depth> {
+    pub(crate) async fn depth_here(&self, shard: &Shard, group: &GroupId) -> Option<Depth> {
         let progress = shard.progress();
         let (stable, end) = (progress.last_stable, progress.high_watermark);
         let start = read_queue(shard, group, |queue| queue.next_open(Offset(0)))?;

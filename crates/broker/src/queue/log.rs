@@ -28,7 +28,7 @@ impl LogReader {
     }
 
     /// Reads about `max_bytes` of committed batches, starting at `from`. Also returns the offset where the read ended.
-    pub(super) async fn read_records(
+    pub(crate) async fn read_records(
         &self,
         shard: &Arc<Shard>,
         from: Offset,
@@ -67,16 +67,6 @@ impl LogReader {
         memory.map_err(fetch::Error::from)?.attach_slices([&mut found.record]);
         batch.mark_read(offset..offset.next());
         Ok(Some(found))
-    }
-
-    /// Like `take_record`, for a dead letter, which must not wait for slow readers.
-    pub(super) async fn original(
-        &self,
-        batch: Option<Arc<DecodedBatch>>,
-        offset: Offset,
-    ) -> Result<Option<LogRecord>, Error> {
-        let Some(batch) = batch else { return Ok(None) };
-        self.take_record(&batch, offset, IfFull::Exceed).await
     }
 
     /// A stored batch with only the records at these sorted offsets, or `None` if it has none of them.

@@ -111,8 +111,8 @@ impl Local {
         &self.sync_locks[shard.get() as usize % self.sync_locks.len()]
     }
 
-    pub(super) fn find(&self, (shard, group): &Key) -> Option<Arc<QueuePartition>> {
-        self.served.lock().get(shard)?.get(group).cloned()
+    pub(super) fn find(&self, shard: ShardId, group: &GroupId) -> Option<Arc<QueuePartition>> {
+        self.served.lock().get(&shard)?.get(group).cloned()
     }
 
     /// The groups of a partition.
@@ -122,7 +122,7 @@ impl Local {
 
     /// The group in a partition, if this node serves it in its current term.
     pub(super) fn current(&self, shard: ShardId, group: &GroupId) -> Option<Arc<QueuePartition>> {
-        self.find(&(shard, group.clone())).filter(|queue| queue.is_current())
+        self.find(shard, group).filter(|queue| queue.is_current())
     }
 
     /// The group in any partition that this node leads.
@@ -145,7 +145,7 @@ impl Local {
 
 impl QueueManager {
     /// Looks up a partition by its shard. Fails unless this node leads it.
-    pub(super) fn led_place(&self, id: ShardId) -> Result<(TopicPartition, Arc<Shard>), Error> {
+    pub(crate) fn led_place(&self, id: ShardId) -> Result<(TopicPartition, Arc<Shard>), Error> {
         let routes = self.routes();
         let Some((topic, partition, _)) = routes.of_shard(id) else {
             return Err(Error::Unavailable(format!("shard {id} holds no partition known to this node")));
@@ -156,7 +156,7 @@ impl QueueManager {
     }
 
     /// Like `led_place`, but confirms the leadership, as a response from the partition's state requires.
-    pub(super) async fn confirmed_place(&self, id: ShardId) -> Result<(TopicPartition, Arc<Shard>), Error> {
+    pub(crate) async fn confirmed_place(&self, id: ShardId) -> Result<(TopicPartition, Arc<Shard>), Error> {
         let (place, shard) = self.led_place(id)?;
         shard.confirm_leadership().await.map_err(refused)?;
         Ok((place, shard))

@@ -247,7 +247,7 @@ impl Broker {
         context: &Context,
         cancel: &JobSelection,
     ) -> Result<CancelPage, Error> {
-        self.queues.cancel_records(context, cancel).await
+        self.queues.change_jobs(context, cancel, None).await
     }
 
     /// Changes the due time of one page of jobs.
@@ -276,7 +276,7 @@ impl Broker {
         rate: Option<Rate>,
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
-        self.queues.replay_dead_letters(context, selection, to, rate, validate_only).await
+        self.queues.start_letter_run(context, selection, Some((to, rate)), validate_only).await
     }
 
     /// Purges dead letters. With `validate_only` it only counts them.
@@ -288,6 +288,6 @@ impl Broker {
         selection: LetterSelection,
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
-        self.queues.purge_dead_letters(context, selection, validate_only).await
+        self.queues.start_letter_run(context, selection, None, validate_only).await
     }
 }

@@ -301,10 +301,10 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<queue::delivery::pull::Take>(queues).await;
     table.one_node::<queue::delivery::pull::wait::Wait>(queues).await;
     table.one_node::<queue::admin::stats::GetStats>(queues).await;
-    table.one_node::<queue::effects::survey::Survey>(queues).await;
+    table.one_node::<crate::effects::survey::Survey>(queues).await;
     table.one_node::<queue::manager::recent_pulls::RememberPulls>(queues).await;
     table.one_node::<queue::admin::list::partitions::ListQueues>(queues).await;
-    table.one_node::<queue::admin::repartition::DedupWindow>(queues).await;
+    table.one_node::<crate::effects::growth::DedupWindow>(queues).await;
 
     table.one_node::<PollEvents>(&*broker).await;
     table.one_node::<gateway::produce::ForwardProduce>(&*broker.gateway).await;

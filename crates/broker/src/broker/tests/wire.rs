@@ -470,7 +470,7 @@ impl Samples {
             json!([{"shard": 1024, "end": 12, "records": {"Exact": 9}, "jobs": [["workers", {"UpTo": 3}]]}]);
         self.add(
             "Queue.Survey",
-            queue::effects::survey::Survey { cuts: of(cuts.map(|cut| (1024, cut))) },
+            crate::effects::survey::Survey { cuts: of(cuts.map(|cut| (1024, cut))) },
             losses,
         );
         let pulls = queue::manager::recent_pulls::RememberPulls { group: group(), topics: of([7]) };
@@ -492,7 +492,7 @@ impl Samples {
         self.add("Queue.Append", append_once::AppendOnce { shard, records: of([record]) }, ());
         self.add(
             "Queue.DedupWindow",
-            queue::admin::repartition::DedupWindow { shards: vec![shard] },
+            crate::effects::growth::DedupWindow { shards: vec![shard] },
             Duration::from_secs(7),
         );
         let read = [None, Some(json!({"timestamp": 1001, "record": "AQID"}))];

@@ -165,10 +165,6 @@ impl QueueManager {
         Ok(JobPage { jobs, next_page_token: format_token(&next) })
     }
 
-    pub async fn cancel_records(&self, context: &Context, jobs: &JobSelection) -> Result<CancelPage, Error> {
-        self.change_jobs(context, jobs, None).await
-    }
-
     pub async fn reschedule_jobs(
         &self,
         context: &Context,
@@ -194,8 +190,9 @@ impl QueueManager {
         Ok(ReschedulePage { rescheduled: counts.cancelled, leased: counts.leased, next_page_token })
     }
 
+    /// Reschedules the jobs to `due`, or else cancels them.
     #[crate::boxed]
-    async fn change_jobs(
+    pub async fn change_jobs(
         &self,
         context: &Context,
         jobs: &JobSelection,

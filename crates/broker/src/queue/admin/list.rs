@@ -211,7 +211,7 @@ impl QueueManager {
         let mut lag = Some(0);
         for topic in &group.topics {
             let partitions = self.queue_stats(context, &group.group, Some(topic)).await?;
-            lag = lag.zip(stats::total(&partitions)).map(|(sum, more)| sum + more);
+            lag = lag.zip(stats::total_depth(&partitions)).map(|(sum, more)| sum + more);
         }
         Ok(lag)
     }
@@ -229,7 +229,7 @@ impl QueueManager {
 
     /// The status of a group in a partition that this node leads.
     pub(crate) fn status_here(&self, shard: &Shard, group: &GroupId, depth: &Depth) -> GroupStatus {
-        let (served, now) = (self.local.find(&(shard.id(), group.clone())), self.clock.wall());
+        let (served, now) = (self.local.find(shard.id(), group), self.clock.wall());
         let workers = served.as_ref().map_or(0, |queue| queue.lock().workers());
         let (streak, _) = self.attempts_here(shard, group);
         let is_used = depth.acquired > 0 || served.is_some_and(|queue| queue.lock().is_polled());

@@ -200,7 +200,7 @@ impl QueueManager {
             let past_retention = held.map_or(0, |(_, records)| records);
             let is_there = found.is_some();
             let (_, depth) = self.jobs_here(shard, group).await;
-            let served = self.local.find(&(*id, group.clone()));
+            let served = self.local.find(*id, group);
             let workers = served.as_ref().map_or(0, |queue| queue.lock().workers());
             let now = self.clock.wall();
             let (is_throttled, limiter_error) =
@@ -255,6 +255,6 @@ fn pending_commit(shard: &Shard, group: &GroupId) -> Option<(u64, OpenTransactio
 }
 
 /// Records of these partitions that are not settled; `None` = that is not known of one of them.
-pub(in crate::queue) fn total(partitions: &[PartitionStats]) -> Option<u64> {
+pub(crate) fn total_depth(partitions: &[PartitionStats]) -> Option<u64> {
     partitions.iter().map(|partition| Some(partition.summary.as_ref().ok()?.depth.total())).sum()
 }

@@ -121,11 +121,9 @@ impl QueueManager {
             let Some(shard) = self.led(placed.shard) else { continue };
             let end = shard.progress().high_watermark;
             let states = of_queues(&shard, |queue| {
-                Some((
-                    queue.dead().next().is_some(),
-                    queue.leases(Offset(0)).next().is_some(),
-                    end.get().saturating_sub(queue.start().get()),
-                ))
+                let (has_dead, has_leases) =
+                    (queue.dead().next().is_some(), queue.leases(Offset(0)).next().is_some());
+                Some((has_dead, has_leases, end.get().saturating_sub(queue.start().get())))
             });
             for (group, (has_dead, has_leases, lag)) in states {
                 // Inherited leases expire without a worker too.
@@ -159,13 +157,9 @@ impl QueueManager {
                 depths.push((QueueDepthLabels { group, topic, partition, state }, records as i64));
             }
             // An age that could not be read is absent, not 0.
-            let Some(age) = depth.oldest_age.or((depth.total() == 0).then_some(Duration::ZERO)) else {
-                continue;
-            };
-            ages.push((
-                GroupPartitionLabels { group: group.to_string(), topic, partition },
-                age.as_secs_f64(),
-            ));
+            let age = depth.oldest_age.or((depth.total() == 0).then_some(Duration::ZERO));
+            let labels = GroupPartitionLabels { group: group.to_string(), topic, partition };
+            ages.extend(age.map(|age| (labels, age.as_secs_f64())));
         }
         self.metrics.queue_depth.show(depths);
         self.metrics.queue_oldest_age_seconds.show(ages);

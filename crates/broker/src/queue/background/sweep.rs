@@ -71,11 +71,7 @@ impl QueueManager {
     }
 
     /// Does what the background task has not done yet, within a time limit, so that statistics include recent records.
-    pub(in crate::queue) async fn refresh_backlog(
-        &self,
-        shards: &BTreeMap<ShardId, Arc<Shard>>,
-        group: &GroupId,
-    ) {
+    pub(crate) async fn refresh_backlog(&self, shards: &BTreeMap<ShardId, Arc<Shard>>, group: &GroupId) {
         let refresh = async {
             for shard in shards.values() {
                 let end = end_of(shard);

@@ -158,10 +158,11 @@ impl QueuePartition {
         Ok(copy)
     }
 
-    /// The record of an open job, for its dead letter.
+    /// The record of an open job, for its dead letter, which must not wait for slow readers.
     pub(in crate::queue) async fn original(&self, offset: Offset) -> Result<Option<LogRecord>, Error> {
         let has_copy =
             self.read_state(|state| state.residents().get(&offset).is_some_and(|job| job.copy.is_some()))?;
-        self.log.original(self.batch_of(offset, has_copy).await?, offset).await
+        let Some(batch) = self.batch_of(offset, has_copy).await? else { return Ok(None) };
+        self.log.take_record(&batch, offset, IfFull::Exceed).await
     }
 }

@@ -27,7 +27,7 @@ fn find<T>(shard: &Shard, topic: &TopicName, read: impl Fn(&Queue) -> T) -> Opti
 }
 
 /// The queue that replaces the internal group in a partition.
-pub(in crate::queue) fn owning_queue(shard: &Shard, topic: &TopicName) -> Option<GroupId> {
+pub(crate) fn owning_queue(shard: &Shard, topic: &TopicName) -> Option<GroupId> {
     find(shard, topic, |_| ()).map(|(group, ())| group).filter(|group| group.as_str() != LETTERS_GROUP)
 }
 
@@ -65,7 +65,7 @@ impl QueueManager {
         let positions = offsets.iter().map(|offset| (PARTITION, *offset)).collect();
         let mut jobs = JobSelection { revoke_leases: true, ..JobSelection::at(group, topic, positions) };
         loop {
-            jobs.page_token = self.cancel_records(&Context::internal(), &jobs).await?.next_page_token;
+            jobs.page_token = self.change_jobs(&Context::internal(), &jobs, None).await?.next_page_token;
             if jobs.page_token.is_empty() {
                 return Ok(());
             }

@@ -111,35 +111,20 @@ pub struct LetterRun {
 }
 
 impl QueueManager {
-    pub async fn replay_dead_letters(
+    /// Starts a replay to a destination, with an optional rate, or else a purge.
+    pub async fn start_letter_run(
         self: &Arc<Self>,
         context: &Context,
         selection: LetterSelection,
-        to: ReplayTo,
-        rate: Option<Rate>,
+        replay: Option<(ReplayTo, Option<Rate>)>,
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
-        let action = if validate_only { Action::Count } else { Action::Replay(to, rate) };
-        self.start_letter_run(context, selection, action, Access::Replay).await
-    }
-
-    pub async fn purge_dead_letters(
-        self: &Arc<Self>,
-        context: &Context,
-        selection: LetterSelection,
-        validate_only: bool,
-    ) -> Result<LetterRun, Error> {
-        let action = if validate_only { Action::Count } else { Action::Purge };
-        self.start_letter_run(context, selection, action, Access::Purge).await
-    }
-
-    async fn start_letter_run(
-        self: &Arc<Self>,
-        context: &Context,
-        selection: LetterSelection,
-        action: Action,
-        access: Access,
-    ) -> Result<LetterRun, Error> {
+        let access = if replay.is_some() { Access::Replay } else { Access::Purge };
+        let action = match replay {
+            _ if validate_only => Action::Count,
+            Some((to, rate)) => Action::Replay(to, rate),
+            None => Action::Purge,
+        };
         let LetterSelection { group, topic, filter, offsets } = selection;
         if offsets.len() > SELECTED_MAX {
             return Err(Error::invalid("stored_offsets", offsets.len(), "at most 10000"));

@@ -73,7 +73,7 @@ impl QueueManager {
         let filter = format!("job={partition}@{offset}");
         let letter =
             LetterSelection { group: group.clone(), topic: topic.clone(), filter, offsets: Vec::new() };
-        let mut run = self.replay_dead_letters(context, letter, ReplayTo::Group, None, false).await?;
+        let mut run = self.start_letter_run(context, letter, Some((ReplayTo::Group, None)), false).await?;
         while let Some(progress) = run.next().await {
             if progress?.done > 0 {
                 return Ok(Ok(true));

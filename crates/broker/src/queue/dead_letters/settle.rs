@@ -4,9 +4,10 @@ use super::owner::owning_queue;
 use crate::forward::{Retry, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::PartitionLeader;
+use crate::queue::state::decisions::finished;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::LETTERS_GROUP;
-use flotilla_machine::queue::{Refusal, Settled, Settlement};
+use flotilla_machine::queue::{Refusal, Settled};
 use flotilla_types::{GroupId, Offset, ShardId};
 use std::time::Duration;
 
@@ -22,7 +23,19 @@ declare_request! {
     leader: PartitionLeader = |request| PartitionLeader(request.shard),
     retry: |_| Retry::Never,
     handle: |request, queues: &QueueManager| -> () {
-        queues.finish_here(request.shard, &request.group, &request.offsets).await
+        let Finish { group, shard, offsets } = request;
+        queues.check_writable(shard)?;
+        if group.as_str() == LETTERS_GROUP {
+            let (place, replica) = queues.confirmed_place(shard).await?;
+            if let Some(owner) = owning_queue(&replica, &place.topic) {
+                return queues.cancel_letters(owner, place.topic, &offsets).await;
+            }
+            queues.create_letters_group(&replica, &place.topic).await?;
+        }
+        let settlements = offsets.into_iter().map(finished).collect();
+        queues.serve(shard, &group).await?.settle_all(settlements).await?;
+        queues.local.maintenance.notify_one();
+        Ok(())
     }
 }
 
@@ -38,23 +51,6 @@ declare_request! {
 }
 
 impl QueueManager {
-    /// Marks records as settled in a partition that this node leads.
-    async fn finish_here(&self, shard: ShardId, group: &GroupId, offsets: &[Offset]) -> Result<(), Error> {
-        self.check_writable(shard)?;
-        if group.as_str() == LETTERS_GROUP {
-            let (place, replica) = self.confirmed_place(shard).await?;
-            if let Some(owner) = owning_queue(&replica, &place.topic) {
-                return self.cancel_letters(owner, place.topic, offsets).await;
-            }
-            self.create_letters_group(&replica, &place.topic).await?;
-        }
-        let queue = self.serve(shard, group).await?;
-        let finish = |offset: &Offset| Settlement::Finish { from: *offset, to: offset.next() };
-        queue.settle_all(offsets.iter().map(finish).collect()).await?;
-        self.local.maintenance.notify_one();
-        Ok(())
-    }
-
     /// Reopens settled records in a partition that this node leads. Returns the offsets that are open now, and fails if
     /// the group has capacity for none. A deleted group is not recreated, because it would start at the oldest record.
     async fn reopen_here(

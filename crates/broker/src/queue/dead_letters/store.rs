@@ -9,11 +9,12 @@ use crate::forward::Component;
 use crate::queue::manager::append_once::{AppendOnce, UniqueRecord};
 use crate::queue::manager::{Key, QueueManager};
 use crate::queue::partition::{QueuePartition, TopicPartition};
+use crate::queue::state::decisions::finished;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::letters_group;
 use crate::queue::types::stack;
 use crate::telemetry::metrics::CauseLabel;
-use flotilla_machine::queue::{Record, Settlement};
+use flotilla_machine::queue::Record;
 use flotilla_types::trace::{CONVERSATION_ID, Carried, correlation_of};
 use flotilla_types::{Offset, limits, record};
 use std::sync::Arc;
@@ -83,7 +84,7 @@ impl QueueManager {
         if dead.is_empty() {
             return Ok(0);
         }
-        let finish = |(offset, _): &(Offset, Record)| Settlement::Finish { from: *offset, to: offset.next() };
+        let finish = |(offset, _): &(Offset, Record)| finished(*offset);
         if !definition.stores_dead_letters() {
             queue.settle_all(dead.iter().map(finish).collect()).await?;
             queue.count("discarded", dead.len() as u64);

@@ -26,11 +26,9 @@ impl LeaseAhead for QueueManager {
     }
 
     fn lease_ahead(&self, shard: ShardId, records: usize) {
-        self.local
-            .of(shard)
-            .iter()
-            .filter(|queue| queue.awaits(records))
-            .for_each(|queue| queue.lease_ahead(records));
+        for queue in self.local.of(shard).iter().filter(|queue| queue.awaits(records)) {
+            queue.lease_ahead(records);
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use crate::queue::types::error::Error;
 use crate::queue::types::excluded::Excluded;
 use crate::queue::types::run::{RUNS_MAX, Run};
 use flotilla_filter::Filter;
-use flotilla_machine::queue::{Command, Outcome, Settings};
+use flotilla_machine::queue::{Command, Settings};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Offset};
 use std::collections::BTreeSet;
@@ -67,26 +67,20 @@ impl QueueManager {
 }
 
 impl QueuePartition {
-    /// Settles the excluded records that are not leased. Returns whether there were any.
-    pub(in crate::queue) async fn skip_excluded(&self, excluded: &Excluded) -> Result<bool, Error> {
+    /// Settles the excluded records that are not leased.
+    pub(in crate::queue) async fn skip_excluded(&self, excluded: &Excluded) -> Result<(), Error> {
         let Some(filter_hash) = excluded.filter_hash.filter(|_| !excluded.runs.is_empty()) else {
-            return Ok(false);
+            return Ok(());
         };
         let leased: BTreeSet<Offset> = self.table().leased().collect();
         let ranges: Vec<Run> = self.read_state(|state| {
             excluded.runs.iter().flat_map(|run| state.skippable(*run, &leased)).collect()
         })?;
-        let mut has_skipped = false;
         for chunk in ranges.chunks(RUNS_MAX) {
-            let command = Command::Skip {
-                group: self.group.clone(),
-                filter_hash,
-                ranges: chunk.to_vec(),
-                now: self.now(),
-            };
-            let outcome = configure(&self.core, &self.shard, command).await?;
-            has_skipped |= matches!(outcome, Outcome::Skipped { records: 1.. });
+            let (group, ranges, now) = (self.group.clone(), chunk.to_vec(), self.now());
+            let command = Command::Skip { group, filter_hash, ranges, now };
+            configure(&self.core, &self.shard, command).await?;
         }
-        Ok(has_skipped)
+        Ok(())
     }
 }

@@ -82,17 +82,9 @@ impl Offer {
         records: &[Assignment],
         period: (TimestampMs, TimestampMs),
     ) -> Self {
-        let mut unsent = BTreeMap::new();
-        unsent.extend(records.iter().map(|record| (record.offset, *record)));
-        Self {
-            queue: Arc::clone(queue),
-            deliveries: Vec::new(),
-            sampled: Vec::new(),
-            unsent,
-            period,
-            holder: None,
-            commits: Vec::new(),
-        }
+        let unsent = records.iter().map(|record| (record.offset, *record)).collect();
+        let (deliveries, sampled, commits) = Default::default();
+        Self { queue: Arc::clone(queue), deliveries, sampled, unsent, period, holder: None, commits }
     }
 
     /// Sets the records that fit in the response, and returns the others to the table.

@@ -133,10 +133,8 @@ impl QueueManager {
             let (must_exist, filter) = (open.options.require_group, open.filter.as_ref());
             created_group |= self.ensure_group(shard, &open.group, must_exist, filter).await?;
             let queue = self.serve(shard, &open.group).await?;
-            if let Err(mismatch) = queue
-                .read_state(|state| check_requested(&open.group, state.settings(), filter))
-                .unwrap_or(Ok(()))
-            {
+            let checked = queue.read_state(|state| check_requested(&open.group, state.settings(), filter));
+            if let Ok(Err(mismatch)) = checked {
                 // The worker does not retry, so a stale leader must not refuse it.
                 queue.confirm_led().await?;
                 return Err(mismatch);
@@ -306,9 +304,7 @@ impl Receiver {
             if let Some(moved) = self.queues.iter().find(|queue| !queue.can_serve()) {
                 return Err(moved.redirect_error().await);
             }
-            let is_latest =
-                |queue: &Arc<QueuePartition>| queue.table().is_latest(self.worker.holder, self.number);
-            if !self.queues.iter().all(is_latest) {
+            if !self.queues.iter().all(|queue| queue.table().is_latest(self.worker.holder, self.number)) {
                 return Err(Error::Replaced);
             }
             if let Some(event) = self.group_change() {
@@ -331,7 +327,7 @@ impl Receiver {
                 continue;
             }
             let (mut reset, scans) = (self.is_idle.subscribe(), self.scan_positions());
-            match self.take_in_turn(first.take(), room, None).await {
+            match self.take(first.take(), room, None).await {
                 Ok(records) if records.is_empty() => {
                     if self.options.credit_limits && self.had_no_credit.swap(false, Ordering::Relaxed) {
                         return Ok(Event::Empty);
@@ -414,12 +410,9 @@ impl Receiver {
     /// Whether a scan has moved since `before` without reaching the end offset of that time. Later records do not
     /// count, because a steady flow of excluded records would keep the stream from ever being idle.
     fn is_scanning(&self, before: &[(Offset, Offset)]) -> bool {
+        let mut moves = self.scan_positions().into_iter().zip(before);
         self.queues.iter().any(|queue| queue.table().is_refilling)
-            || self
-                .scan_positions()
-                .iter()
-                .zip(before)
-                .any(|((cursor, _), (from, end))| cursor != from && cursor < end)
+            || moves.any(|((cursor, _), (from, end))| cursor != *from && cursor < *end)
     }
 
     /// The options that the stream was opened with.

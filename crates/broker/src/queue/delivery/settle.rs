@@ -66,14 +66,10 @@ impl QueueManager {
             (numbers, self.call(Settle { group: group.clone(), shard, settlements }).await)
         });
         for (numbers, answer) in join_all(calls).await {
-            match answer {
-                Ok(told) => {
-                    let told = told.into_iter().map(|told| told.map(|told| told.0));
-                    numbers.into_iter().zip(told).for_each(|(number, told)| answers[number] = told);
-                }
-                Err(error) => {
-                    numbers.into_iter().for_each(|number| answers[number] = Some(error.describe()));
-                }
+            let failures =
+                answer.unwrap_or_else(|error| vec![Some(RemoteFailure(error.describe())); numbers.len()]);
+            for (number, failure) in numbers.into_iter().zip(failures) {
+                answers[number] = failure.map(|failure| failure.0);
             }
         }
         for failure in answers.iter().flatten() {

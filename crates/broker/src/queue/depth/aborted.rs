@@ -17,7 +17,7 @@ const SETTLEMENTS_MAX: usize = 10_000;
 
 /// The aborted records in a range of offsets.
 #[derive(Debug)]
-pub(in crate::queue) struct Aborted {
+pub(crate) struct Aborted {
     /// In log order.
     pub runs: Vec<Run>,
     /// The offset at which the search ended. It is before the end of the range after an error or at the limit.
@@ -52,12 +52,7 @@ impl QueueManager {
 
 impl LogReader {
     /// Searches a range with at most `reads` reads of the index. Needs none if no aborted transaction overlaps it.
-    pub(in crate::queue) async fn find_aborted(
-        &self,
-        shard: &Shard,
-        (from, to): Run,
-        reads: usize,
-    ) -> Aborted {
+    pub(crate) async fn find_aborted(&self, shard: &Shard, (from, to): Run, reads: usize) -> Aborted {
         let mut found = Aborted { runs: Vec::new(), searched_to: to };
         if from >= to {
             return found;

@@ -28,18 +28,15 @@ impl QueueManager {
                 (first, queue.first_parked_due().await.ok()?.into_iter().chain(of_dead).min())
             }
             // Only the rows have the due times of parked jobs.
-            None => (
-                read_queue(shard, group, |queue| {
-                    queue.parking().first().is_none().then(|| first_unkept(queue))
-                })??,
-                None,
-            ),
+            None => {
+                let first = |queue: &Queue| queue.parking().first().is_none().then(|| first_unkept(queue));
+                (read_queue(shard, group, first)??, None)
+            }
         };
         let first = read_queue(shard, group, |queue| {
-            aborted.iter().fold(
-                first,
-                |first, (from, to)| if *from <= first { queue.next_open(first.max(*to)) } else { first },
-            )
+            let skip =
+                |at: Offset, (from, to): &Run| if *from <= at { queue.next_open(at.max(*to)) } else { at };
+            aborted.iter().fold(first, skip)
         })?;
         let (now, end) = (self.clock.wall(), shard.progress().high_watermark);
         let by_due = in_table.into_iter().chain(parked).min().map_or(0, |due| now.saturating_sub(due).max(0));
@@ -81,10 +78,8 @@ impl QueuePartition {
         }
         let (floors, before) = {
             let backlog = &self.lock().backlog;
-            (
-                [Index::Ages, Index::Timers].map(|index| backlog.floor(index)),
-                backlog.in_flight.is_none().then_some(backlog.commands),
-            )
+            let floors = [Index::Ages, Index::Timers].map(|index| backlog.floor(index));
+            (floors, backlog.in_flight.is_none().then_some(backlog.commands))
         };
         let (age, timer) = self
             .read_rows(move |rows| Ok((rows.keys(floors[0], 1)?.pop(), rows.keys(floors[1], 1)?.pop())))

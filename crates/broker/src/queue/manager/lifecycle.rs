@@ -1,7 +1,7 @@
 //! Creates a queue group in a partition, and starts and stops serving it on the partition's leader.
 
+use super::QueueManager;
 use super::edit::Edit;
-use super::{Key, QueueManager};
 use crate::context::Context;
 use crate::queue::partition::{QueuePartition, read_queue};
 use crate::queue::state::Replica;
@@ -33,15 +33,14 @@ impl QueueManager {
         shard: ShardId,
         group: &GroupId,
     ) -> Result<Arc<QueuePartition>, Error> {
-        let key = (shard, group.clone());
-        if let Some(found) = self.local.find(&key).filter(|found| found.is_current()) {
+        if let Some(found) = self.local.current(shard, group) {
             return Ok(found);
         }
         let (place, led) = self.led_place(shard)?;
         // It takes a sync lock, and must not delay the takeover of other partitions.
         self.migrate_group(&led, group).await?;
         let _takeover = self.local.takeover_lock.lock().await;
-        if let Some(found) = self.local.find(&key) {
+        if let Some(found) = self.local.find(shard, group) {
             if found.is_current() {
                 return Ok(found);
             }
@@ -51,7 +50,7 @@ impl QueueManager {
         let shared = (&self.local.budget, self.local.results.of(group, place.topic_id));
         let reports = (self.local.counters.of(group, &self.metrics), Arc::clone(&self.local.unsent));
         let queue = QueuePartition::new(replica, place, Arc::clone(&self.log), reports, shared)?;
-        self.local.served.lock().entry(shard).or_default().insert(key.1, Arc::clone(&queue));
+        self.local.served.lock().entry(shard).or_default().insert(group.clone(), Arc::clone(&queue));
         self.local.maintenance.notify_one();
         Ok(queue)
     }
@@ -93,14 +92,6 @@ impl QueueManager {
             if groups.get().is_empty() {
                 groups.remove();
             }
-        }
-    }
-
-    /// Stops serving a deleted group before its name is reused, so that its late settlements cannot affect the new
-    /// group.
-    pub(super) async fn forget_deleted(&self, key: &Key) {
-        if let Some(deleted) = self.local.find(key).filter(|served| !served.is_current()) {
-            self.forget_queue(&deleted).await;
         }
     }
 }

@@ -175,7 +175,10 @@ impl QueueManager {
                 Some(time) => self.start_offset(&shard, group, time).await?,
                 None => Offset(0),
             };
-            self.forget_deleted(&(id, group.clone())).await;
+            // The late settlements of a deleted group must not affect a new one of its name.
+            if let Some(deleted) = self.local.find(id, group).filter(|served| !served.is_current()) {
+                self.forget_queue(&deleted).await;
+            }
             self.adopt_level(&shard);
             let (definition, now) = (Box::new(record.definition), self.clock.wall());
             configure(&self.core, &shard, Command::Define { group: group.clone(), definition, start, now })
@@ -226,7 +229,7 @@ impl QueueManager {
         let (_, shard) = self.led_place(id)?;
         let command = Command::Delete { group: group.clone(), now: self.clock.wall() };
         configure(&self.core, &shard, command).await?;
-        if let Some(served) = self.local.find(&(id, group)) {
+        if let Some(served) = self.local.find(id, &group) {
             self.forget_queue(&served).await;
         }
         Ok(())

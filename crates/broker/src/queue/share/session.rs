@@ -322,7 +322,7 @@ impl ShareSession {
 
     /// The wait does not limit the first attempt, which may have to read the log.
     async fn first_records(&mut self, room: Room, wait: Duration) -> Result<Vec<Delivery>, Error> {
-        let ready = self.receiver.take(room).await?;
+        let ready = self.receiver.take(None, room, None).await?;
         if !ready.is_empty() {
             return Ok(ready);
         }
@@ -338,7 +338,7 @@ impl ShareSession {
         match tokio::time::timeout(wait, next).await {
             Ok(result) => result,
             // Completes a delivery whose leases are being committed.
-            Err(_) => self.receiver.take_next(&mut Round::default(), room).await,
+            Err(_) => self.receiver.take(None, room, Some(&mut Round::default())).await,
         }
     }
 
@@ -355,7 +355,7 @@ impl ShareSession {
                 round.insert(self.receiver.start_round(|queue| !results.contains_key(&queue.place)).await?)
             }
         };
-        self.receiver.take_next(round, room).await
+        self.receiver.take(None, room, Some(round)).await
     }
 
     fn partition_at(&self, shard: ShardId) -> Option<SharePartition> {

@@ -30,6 +30,11 @@ pub(crate) fn released((offset, since): (Offset, LogIndex)) -> Settlement {
     Settlement::End { offset, since, how: End::Released { delay_ms: 0 } }
 }
 
+/// A settlement that ends a record without a delivery.
+pub(in crate::queue) fn finished(offset: Offset) -> Settlement {
+    Settlement::Finish { from: offset, to: offset.next() }
+}
+
 /// A settlement that dead-letters a record without a delivery.
 pub(in crate::queue) fn dead((offset, since): Name, cause: Cause) -> Settlement {
     Settlement::End { offset, since, how: End::Rejected { cause, reason: String::new(), delivered_at: None } }

@@ -101,8 +101,7 @@ impl State {
             Position::Index { index, next, has_more } => {
                 self.backlog.floors.insert(index, next.unwrap_or(Key::end(index)));
                 if index == Index::Timers {
-                    self.table.set_next_timer(next.map(Key::time));
-                    self.table.set_overdue(has_more);
+                    self.table.set_next_timer(next.map(Key::time), has_more);
                 } else if index == Index::Expiries {
                     self.backlog.next_expiry = next.map(Key::time);
                 }

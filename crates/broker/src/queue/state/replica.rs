@@ -48,15 +48,8 @@ impl Replica {
         let term = shard.leadership().term;
         let created = read_queue(&shard, &group, Queue::created);
         let created = created.ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
-        Ok(Self {
-            group,
-            shard,
-            term,
-            created,
-            ready: Sender::default(),
-            all: Sender::default(),
-            maintenance,
-        })
+        let (ready, all) = Default::default();
+        Ok(Self { group, shard, term, created, ready, all, maintenance })
     }
 
     pub fn id(&self) -> ShardId {

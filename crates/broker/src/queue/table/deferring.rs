@@ -84,7 +84,7 @@ impl Table {
         let is_last = match self.depends_on_keys() {
             true => fields.key.is_some_and(|key| !self.has_key(key)),
             false => {
-                self.classes_of(fields.priority) < WOKEN_TENANTS_MAX && !self.has_class(Class::of(fields))
+                self.classes_of(fields.priority) < WOKEN_TENANTS_MAX && self.count_of(Class::of(fields)) == 0
             }
         };
         if let Some(key) = self.order_key(fields).filter(|_| is_last)

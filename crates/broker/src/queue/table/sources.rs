@@ -67,18 +67,14 @@ impl Table {
         self.next_timer.is_some_and(|next| next <= now)
     }
 
-    pub fn set_next_timer(&mut self, next: Option<TimestampMs>) {
-        self.next_timer = next;
-    }
-
     /// Whether a group in log order has so many ready jobs from the store that a due one would not be next.
     pub fn has_full_window(&self) -> bool {
         self.is_overdue && self.ready_count() >= self.window
     }
 
-    /// Records whether due jobs remain parked after a step that took some.
-    pub fn set_overdue(&mut self, is_overdue: bool) {
-        self.is_overdue = is_overdue && !self.is_ranked();
+    /// Follows a step that took due jobs. With `is_overdue`, others remain parked.
+    pub fn set_next_timer(&mut self, next: Option<TimestampMs>, is_overdue: bool) {
+        (self.next_timer, self.is_overdue) = (next, is_overdue && !self.is_ranked());
     }
 
     /// Moves the cursor past the records that need no scan. `end` is the end of the log.
@@ -224,11 +220,6 @@ impl Table {
         let classes =
             self.lane(Side::Stable).ranking.classes().take_while(|_| self.settings.canary.is_none());
         classes.filter(|class| class.priority == priority).map(|class| class.tenant).collect()
-    }
-
-    /// Whether the table has a ready record of a line.
-    pub(super) fn has_class(&self, class: Class) -> bool {
-        self.count_of(class) > 0
     }
 
     pub(super) fn start_turns(&mut self, priority: u8) {

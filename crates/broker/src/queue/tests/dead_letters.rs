@@ -303,7 +303,12 @@ async fn a_record_is_appended_once_however_often_it_is_sent() {
     for records in [vec![once(1)], vec![once(1), once(2)], vec![once(1), once(2)]] {
         node.broker.queues.call(AppendOnce { shard, records }).await.unwrap();
     }
-    let kept = node.broker.queues.originals_here(shard, &[Offset(0), Offset(1)]).await.unwrap();
+    let kept = node
+        .broker
+        .queues
+        .call(manager::read::ReadRecords { shard, offsets: vec![Offset(0), Offset(1)] })
+        .await
+        .unwrap();
     let times: Vec<_> = kept.into_iter().map(|original| original.unwrap().timestamp).collect();
     assert_eq!(times, [1_001, 1_002]);
     assert_eq!(node.fetch(&topic(), 0, Duration::ZERO).await.next_offset, Offset(2));

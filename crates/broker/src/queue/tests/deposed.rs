@@ -7,6 +7,7 @@ use crate::fetch::{self, Isolation};
 use crate::forward::Component;
 use crate::groups::ends::{GetEnds, Want};
 use crate::groups::{FetchOffsets, Heartbeat, ListGroups, Subscription};
+use crate::queue::manager::{policy::GetPolicy, read::ReadRecords};
 use crate::testing::{Cluster, create, fetch_request, group_heartbeat};
 use flotilla_types::NodeId;
 
@@ -123,19 +124,14 @@ async fn send(deposed: &Deposed, request: &str) -> Option<Reason> {
             let mut partitions = old.queue_stats(&context, &group(), Some(&topic)).await.unwrap();
             partitions.remove(0).summary.err().map(|failure| failure.reason)
         }
-        "queue policy" => refusal(
-            crate::forward::Request::handle(
-                manager::policy::GetPolicy { group: group(), shard },
-                &old.queues,
-                Duration::MAX,
-            )
-            .await,
-        ),
+        "queue policy" => refusal(old.queues.send(old.node(), GetPolicy { group: group(), shard }).await),
         "queue groups" => {
             omitted(old.list_queue_groups(&context, ListGroups::default()).await.unwrap().groups.is_empty())
         }
         "dead letters" => refusal(old.queues.letters_here(shard, &ListLetters::default()).await),
-        "original records" => refusal(old.queues.originals_here(shard, &[Offset(2)]).await),
+        "original records" => {
+            refusal(old.queues.send(old.node(), ReadRecords { shard, offsets: vec![Offset(2)] }).await)
+        }
         "log end for commits, seeks and lag" => {
             let request = GetEnds { partitions: vec![(shard, Want::Ends)] };
             omitted(old.groups.send(old.node(), request).await.unwrap().is_empty())

@@ -23,7 +23,7 @@ pub(crate) fn check_group(group: &GroupId) -> Result<(), Error> {
     Ok(())
 }
 
-pub(in crate::queue) fn letters_group() -> Result<GroupId, Error> {
+pub(crate) fn letters_group() -> Result<GroupId, Error> {
     GroupId::new(LETTERS_GROUP).map_err(|error| Error::invalid("group_id", LETTERS_GROUP, error.to_string()))
 }
 

@@ -6,7 +6,7 @@ use flotilla_types::{LogIndex, Offset};
 pub(in crate::queue) type Name = (Offset, LogIndex);
 
 /// The first offset, and the offset after the last one.
-pub(in crate::queue) type Run = (Offset, Offset);
+pub(crate) type Run = (Offset, Offset);
 
 /// The maximum number of runs in one command.
 pub(in crate::queue) const RUNS_MAX: usize = 10_000;

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 impl QueueManager {
     /// Reads a bounded part of the backlog, and assumes that the rest is excluded.
     #[crate::boxed]
-    pub(in crate::queue) async fn count_excluded(
+    pub(crate) async fn count_excluded(
         &self,
         shard: ShardId,
         group: &GroupId,

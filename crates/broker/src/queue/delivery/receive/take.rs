@@ -47,22 +47,9 @@ pub(in crate::queue) struct Round {
 }
 
 impl Receiver {
-    /// The records that are ready now in one of the partitions, or those of a call that was dropped.
-    pub(in crate::queue) async fn take(&self, room: Room) -> Result<Vec<Delivery>, Error> {
-        self.take_in_turn(None, room, None).await
-    }
-
-    /// Like `take`, from the next partition of a round that has records. It does not visit all partitions again.
-    pub(in crate::queue) async fn take_next(
-        &self,
-        round: &mut Round,
-        room: Room,
-    ) -> Result<Vec<Delivery>, Error> {
-        self.take_in_turn(None, room, Some(round)).await
-    }
-
-    /// The next waiting worker is woken before the commit, so that their leases can share a log entry.
-    pub(super) async fn take_in_turn(
+    /// The records that are ready now in one partition, or those of a call that was dropped. A `round` continues with its next
+    /// partition. The waiter after `first` is woken before the commit, so that their leases can share a log entry.
+    pub(in crate::queue) async fn take(
         &self,
         first: Option<First>,
         room: Room,

@@ -9,8 +9,7 @@ use crate::core::basis::TopicState;
 use crate::expiry::Limits;
 use crate::forward::RequestError;
 use crate::groups::FetchOffsets;
-use crate::queue::QueueManager;
-use crate::queue::types::names::topic_of;
+use crate::queue::{QueueManager, dead_letter_topic};
 use flotilla_machine::queue::{Definition, Settings};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::effect::{Count, EffectKind};
@@ -272,7 +271,7 @@ impl QueueManager {
             if policy.copy_value {
                 continue;
             }
-            let stored_in = topic_of(policy, &topic.name, group);
+            let stored_in = dead_letter_topic(policy, &topic.name, group);
             let found =
                 self.has_letters(&stored_in, &|of| of.group == *group && of.topic == topic.name).await;
             if found.unwrap_or(true) {

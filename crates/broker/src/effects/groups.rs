@@ -9,9 +9,7 @@ use crate::core::basis::TopicState;
 use crate::expiry::Limits;
 use crate::forward::RequestError;
 use crate::groups::Move;
-use crate::queue::types::fields::PolicyField;
-use crate::queue::types::names::topic_of;
-use crate::queue::{Error, QueueManager};
+use crate::queue::{Error, PolicyField, QueueManager, dead_letter_topic};
 use flotilla_machine::controller::GroupRecord;
 use flotilla_machine::queue::Definition;
 use flotilla_types::effect::{Count, EffectKind};
@@ -25,7 +23,7 @@ impl QueueManager {
     /// Reviews a new definition of an existing group, and returns the bases of its write. `named` are the fields of the policy
     /// that the change names.
     #[crate::boxed]
-    pub(in crate::queue) async fn review_definition(
+    pub(crate) async fn review_definition(
         &self,
         context: &Context,
         group: &GroupId,
@@ -103,7 +101,7 @@ impl QueueManager {
 
     /// The jobs that a seek skips.
     #[crate::boxed]
-    pub(in crate::queue) async fn seek_effects(
+    pub(crate) async fn seek_effects(
         &self,
         context: &Context,
         group: &GroupId,
@@ -157,8 +155,8 @@ impl QueueManager {
         new: &Definition,
     ) -> Result<(), Error> {
         for topic in topics {
-            let stored_in = topic_of(&old.policy, topic, group);
-            if stored_in != topic_of(&new.policy, topic, group)
+            let stored_in = dead_letter_topic(&old.policy, topic, group);
+            if stored_in != dead_letter_topic(&new.policy, topic, group)
                 && !self.owns_dead_letters(&stored_in)
                 && self
                     .has_letters(&stored_in, &|letter| letter.group == *group && letter.topic == *topic)

@@ -12,7 +12,7 @@ use flotilla_types::{Failure, GroupId, Reason, TopicName};
 impl QueueManager {
     /// Fails if a group has stored jobs whose keys belong to other partitions. `hash` replaces that of the topic.
     #[crate::boxed]
-    pub(in crate::queue) async fn check_stored_keys<'a>(
+    pub(crate) async fn check_stored_keys<'a>(
         &'a self,
         group: &'a GroupId,
         name: &'a TopicName,
@@ -44,10 +44,7 @@ impl QueueManager {
 
     /// Checks another partitioner, and further partitions of a compacted topic.
     #[crate::boxed]
-    pub(in crate::queue) async fn check_key_changes<'a>(
-        &'a self,
-        update: &'a UpdateTopic,
-    ) -> Result<(), admin::Error> {
+    pub(crate) async fn check_key_changes<'a>(&'a self, update: &'a UpdateTopic) -> Result<(), admin::Error> {
         let Ok(topic) = self.topic_state(&update.name) else { return Ok(()) };
         let (config, _) = update.result(&topic.config, &topic.labels);
         if config.partitioner != topic.config.partitioner {

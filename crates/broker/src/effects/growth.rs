@@ -9,8 +9,7 @@ use crate::context::Context;
 use crate::forward::RequestError;
 use crate::forward::{Component, Wire, declare_request};
 use crate::produce::dedup;
-use crate::queue::types::names::letters_group;
-use crate::queue::{Error, QueueManager, admin::stats};
+use crate::queue::{Error, QueueManager, letters_group, total_depth};
 use flotilla_types::ShardId;
 use flotilla_types::error::Describe;
 use flotilla_types::{FeatureLevel, GroupId, NodeId, TopicName};
@@ -132,7 +131,7 @@ impl QueueManager {
         let started = self.clock.monotonic();
         loop {
             let partitions = self.queue_stats(&Context::internal(), group, Some(topic)).await?;
-            if let Some(total) = stats::total(&partitions) {
+            if let Some(total) = total_depth(&partitions) {
                 return Ok(total);
             }
             if self.clock.monotonic().since(started) >= LEADER_TIMEOUT {

@@ -5,9 +5,10 @@
 //! | `survey` | counts the affected records and jobs at the partitions' leaders |
 //! | `topics` | the effects of updating, trimming and deleting a topic |
 //! | `groups` | the effects of changing, moving and deleting a queue group |
-//! | `keys` | refuses the changes that would split a key between partitions |
+//! | `keys`, `growth` | refuse the changes that would split a key between partitions |
 
 mod groups;
+pub(crate) mod growth;
 mod keys;
 pub(crate) mod survey;
 mod topics;
@@ -15,9 +16,14 @@ mod topics;
 use crate::consent::{Planned, Reach};
 use crate::context::Context;
 use crate::core::basis::TopicState;
+use crate::forward::Handler;
 use crate::queue::QueueManager;
 use flotilla_types::GroupId;
 use flotilla_types::effect::{Count, EffectKind};
+
+/// The requests between nodes that this module handles.
+pub(crate) const HANDLERS: &[Handler<QueueManager>] =
+    &[Handler::of::<survey::Survey>(), Handler::of::<growth::DedupWindow>()];
 
 /// An effect in a topic. A recreated topic has another ID, so a confirmation does not apply to it.
 fn in_topic(kind: EffectKind, name: &str, topic: &TopicState, reach: Reach, message: String) -> Planned {
