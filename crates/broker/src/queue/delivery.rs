@@ -102,7 +102,7 @@ impl QueueManager {
     }
 
     /// Whether a worker would get a record now. With `ignores_rate`, it may have to wait for a permit.
-    async fn has_records(
+    pub(super) async fn has_records(
         &self,
         queue: &QueuePartition,
         side: Side,

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 async fn waiting(node: &Node, count: usize) -> JoinSet<Option<First>> {
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
     let queue = node.broker.queues.open_partition(shard, &group(), false).await.unwrap();
-    assert!(!node.broker.queues.has_records(&queue, Side::Stable).await.unwrap());
+    assert!(!node.broker.queues.has_records(&queue, Side::Stable, false).await.unwrap());
     let mut workers = JoinSet::new();
     for _ in 0..count {
         let watch = Watch::new(std::slice::from_ref(&queue), Side::Stable);
@@ -97,7 +97,7 @@ async fn no_reader_spins_on_an_unreadable_partition_beside_an_empty_one() {
     let shard = node.broker.routes().topics[&topic].partitions[0].shard;
     // The record is ready for delivery, but no cache has it.
     let queue = node.broker.queues.open_partition(shard, &group(), false).await.unwrap();
-    assert!(node.broker.queues.has_records(&queue, Side::Stable).await.unwrap());
+    assert!(node.broker.queues.has_records(&queue, Side::Stable, false).await.unwrap());
     let row = until("the index row", async || node.store.index_floor(shard, Offset(0)).unwrap()).await;
     node.store.set_damaged(shard, Damage::Entry(row.log_index), true);
     node.forget_tail();

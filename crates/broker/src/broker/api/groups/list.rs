@@ -1,6 +1,7 @@
 //! One paginated list of consumer groups and queue groups.
 
 use crate::groups::Group;
+use crate::queue::manager::policy::PolicyDto;
 use crate::queue::{ListedQueue, QueueGroup};
 pub use flotilla_types::api::GroupType;
 
@@ -67,7 +68,11 @@ impl From<&QueueGroup> for ListedQueue {
             workers: queue.status().members,
             lag: summaries().map(|summary| Some(summary?.depth.total())).sum(),
             paused_until: queue.paused_until(),
-            policy: Some((&queue.policy).into()),
+            policy: Some(PolicyDto {
+                policy: queue.policy.clone(),
+                paused_until: None,
+                settings: Vec::new(),
+            }),
             warnings: queue.warnings.clone(),
         }
     }
