@@ -353,7 +353,7 @@ impl QueuePartition {
             }
             let known =
                 runs.iter().flat_map(|run| state.table.fields_between(*run)).map(|(offset, _)| offset);
-            Vec::from_iter(known).into_iter().for_each(|offset| state.table.limit(offset, false, now));
+            known.collect::<Vec<_>>().into_iter().for_each(|offset| state.table.limit(offset, false, now));
             state.table.must_park()
         };
         while must_park && self.park_outgoing().await? {}
