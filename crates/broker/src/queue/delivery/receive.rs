@@ -255,6 +255,8 @@ impl Receiver {
         let (kept, responses) = {
             let (mut state, holder) = (queue.lock(), self.worker.holder);
             state.table.join(holder, self.number, self.options, queue.now());
+            // The stream's first partitions would otherwise take the windows of the others too.
+            state.update_limits();
             let claimed = held.iter().filter_map(|id| Some((self.claim(queue, &mut state, id)?, id.clone())));
             let kept: BTreeMap<Offset, Bytes> = claimed.collect();
             state.report_cancelled(kept.keys().copied())?;

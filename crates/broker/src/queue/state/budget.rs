@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// The memory of a record in a ranked table.
-const JOB_BYTES: usize = 800;
+pub(in crate::queue) const JOB_BYTES: usize = 800;
 /// A table has up to this many windows of waiting records.
 const WINDOWS_PER_TABLE: usize = 3;
 /// The window of a group without workers, so that a few jobs cause no writes.

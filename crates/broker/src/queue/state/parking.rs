@@ -153,6 +153,8 @@ impl State {
                 },
             );
         }
+        // The caller may be cancelled while it waits for the command.
+        self.update_limits();
         park.first = firsts.into_iter().find(|offset| !taken.contains(offset));
         Ok(park)
     }

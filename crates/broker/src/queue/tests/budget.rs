@@ -6,7 +6,7 @@ use super::deep::parked;
 use super::filters::{keyed, set};
 use super::jobs::{at, get};
 use super::*;
-use crate::queue::state::budget::FATES_MIN;
+use crate::queue::state::budget::{FATES_MIN, JOB_BYTES};
 use crate::queue::table::WINDOW;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{FeatureLevel, Selector};
@@ -63,6 +63,46 @@ async fn the_tables_of_many_partitions_fit_the_budget_with_and_without_workers()
             }
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_delivery_of_a_stream_uses_one_share_and_is_counted_if_it_is_dropped() {
+    const PARTITIONS: u32 = 16;
+    const JOBS: usize = 2_000;
+    const BUDGET: u64 = 8 << 20;
+    let node = start(BUDGET, PARTITIONS).await;
+    let (broker, queues) = (&node.broker, &node.broker.queues);
+    set(broker, Setting::FairBy(Some(Selector::Key))).await;
+    let jobs = body(&(0..JOBS).map(|key| keyed(&key.to_string())).collect::<Vec<_>>());
+    for partition in (0..PARTITIONS).map(PartitionId) {
+        let request = batch_of(&topic(), &jobs, JOBS as u32, Compression::None, None);
+        node.produce(crate::produce::Request { partition, ..request }).await.unwrap();
+    }
+    let idle = 32 * PARTITIONS as usize;
+    let is_parked = async || {
+        let all = broker.queue_stats(&context(), &group(), None).await.unwrap();
+        all.into_iter().all(|stats| stats.summary.unwrap().depth.unscanned == 0) && in_memory(broker) <= idle
+    };
+    until("parked jobs", is_parked).await;
+
+    let partitions = (0..PARTITIONS).map(|number| (topic(), PartitionId(number))).collect();
+    let stream = broker.receive(&context(), Open { partitions, ..open("w", Vec::new()) }).await.unwrap();
+    let event = stream.next(Room { records: 1, bytes: 1 << 20 }).await.unwrap();
+    assert!(matches!(event, Event::Records(_)), "{event:?}");
+    let largest = queues.local.all().iter().map(|queue| queue.table().records()).max().unwrap();
+    assert!(largest * JOB_BYTES <= BUDGET as usize / 2 / PARTITIONS as usize, "{largest} jobs");
+    let filled = queues.local.all().iter().filter(|queue| queue.table().records() > 32).count();
+    assert!(filled <= 2, "the comparison of tenants has filled {filled} tables");
+
+    let queue = queues.local.all().into_iter().min_by_key(|queue| queue.table().records()).unwrap();
+    let (mut fill, before) = (queue.fill((Side::Stable, 1)), queue.table().records());
+    while queue.table().records() == before {
+        assert!(futures::poll!(&mut fill).is_pending());
+        tokio::task::yield_now().await;
+    }
+    drop(fill);
+    let records: usize = queues.local.all().iter().map(|queue| queue.table().records()).sum();
+    assert_eq!(queues.local.budget.used(), records * JOB_BYTES);
 }
 
 #[tokio::test(start_paused = true)]
