@@ -27,12 +27,13 @@ async fn a_profile_that_is_named_is_the_one_that_is_used() {
 
     run(&exported, &format!("profile create staging --endpoints {NOWHERE}")).succeeded();
     run(&[("FLOTILLA_PROFILE", "real")], &format!("profile create real --endpoints {real}")).succeeded();
-    let list = "topic list -X call_timeout=500ms -o json";
+    let list = "topic list -o json";
     let here = |ended: Ended| assert_eq!(ended.json()[0]["topic"], "orders", "{ended:?}");
     let code = |ended: Ended| ended.code.expect("it ends by itself");
 
     here(run(&exported, list));
-    assert_eq!(code(run(&exported, &format!("--profile staging {list}"))), 7, "not the exported cluster");
+    let unreachable = format!("--profile staging {list} -X call_timeout=500ms");
+    assert_eq!(code(run(&exported, &unreachable)), 7, "not the exported cluster");
     here(run(&[("FLOTILLA_ENDPOINTS", NOWHERE)], &format!("--profile real {list}")));
     here(run(&[("FLOTILLA_ENDPOINTS", NOWHERE)], &format!("{list} --endpoints {real}")));
     here(run(&[("FLOTILLA_PROFILE", "staging")], &format!("{list} --profile real")));
