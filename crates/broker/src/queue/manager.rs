@@ -24,14 +24,15 @@ use super::state::limiter::Bucket;
 use super::state::results::ResultTable;
 use super::types::error::Error;
 use super::types::request::ReleaseUnsent;
+use super::types::turns::{Priorities, Spread};
 use crate::admin::Admin;
 use crate::core::Core;
 use crate::groups::GroupCoordinator;
 use crate::transactions::TransactionCoordinator;
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, Monotonic, NodeId, ShardId};
+use flotilla_types::{GroupId, Monotonic, NodeId, ShardId, TopicName};
 use parking_lot::Mutex;
-use pull_lines::PullLines;
+use pull_lines::{Lines, Polls};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -41,6 +42,9 @@ use tokio::sync::Notify;
 
 /// Identifies a group in a partition.
 pub(super) type Key = (ShardId, GroupId);
+
+/// The result of the latest comparison of partitions, after the number with which it started.
+type Comparison = (u64, (Priorities, Spread));
 
 /// Serves queue groups in the partitions that this node leads, and forwards requests for other partitions.
 pub(crate) struct QueueManager {
@@ -80,7 +84,7 @@ pub(crate) struct Local {
     pub(super) dead_lettering: Mutex<BTreeSet<Key>>,
     /// The rate limits of the groups that this node coordinates.
     pub(super) buckets: Mutex<BTreeMap<GroupId, Bucket>>,
-    /// The number of streams and suspensions so far.
+    /// The last result of `next_number`.
     numbers: AtomicU64,
     /// Wakes the maintenance task.
     pub(super) maintenance: Arc<Notify>,
@@ -95,12 +99,15 @@ pub(crate) struct Local {
     pub(super) counters: Counters,
     pub results: ResultTable,
     pub(super) suspensions: Suspensions,
-    pub(super) pull_lines: PullLines,
+    /// By group, topic and side.
+    pub(super) pull_lines: Lines<(GroupId, TopicName, usize), Polls>,
+    /// By group, side and worker.
+    pub(super) comparisons: Lines<(GroupId, usize, Option<u64>), Comparison>,
     pub(super) recent_pulls: recent_pulls::RecentPulls,
 }
 
 impl Local {
-    /// A unique number for a stream or a suspension.
+    /// A higher number than all earlier ones.
     pub(super) fn next_number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed) + 1
     }

@@ -11,4 +11,5 @@ pub(super) mod obstacle;
 pub(super) mod request;
 pub(super) mod run;
 pub(super) mod stack;
+pub(super) mod turns;
 pub(super) mod worker;

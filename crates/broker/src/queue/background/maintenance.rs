@@ -59,6 +59,7 @@ impl QueueManager {
                 self.update_canary_series(&mut canaries);
                 self.local.counters.remove_unused(&self.metrics);
                 self.local.pull_lines.remove_unused();
+                self.local.comparisons.remove_unused();
                 self.local.buckets.lock().retain(|_, bucket| !bucket.is_idle(now));
                 measured = Some(now);
             }

@@ -1,31 +1,22 @@
 //! Compares the next jobs of a worker's partitions, also across nodes. A partition delivers only the jobs that no other
-//! one outranks. This costs a request to each other leader per delivery, in groups with priorities.
+//! one outranks. In groups with priorities, this costs a request to each other leader, which concurrent deliveries share.
 
-use super::fairness::{GetTenants, Spread};
+use super::fairness::GetTenants;
 use crate::forward::{Component, Request, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::QueuePartition;
 use crate::queue::table::Holder;
 use crate::queue::types::request::Side;
+use crate::queue::types::turns::{Priorities, Spread};
 use flotilla_types::{GroupId, NodeId, ShardId};
 use futures::future::join_all;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// A leader that does not respond within the timeout is not queried during the backoff, and its jobs outrank none.
 const TIMEOUT: Duration = Duration::from_millis(500);
 const BACKOFF: Duration = Duration::from_secs(5);
-
-/// The priority of the next job in each partition that has one.
-#[derive(Debug, Default)]
-pub(in crate::queue) struct Priorities {
-    next: BTreeMap<ShardId, u8>,
-    /// Under a rate limit, the best priority. Its partition may have to wait for a permit, which no other must take.
-    floor: u8,
-}
 
 declare_request! {
     /// With a `holder`, only the partitions from which that worker's streams receive are reported.
@@ -37,45 +28,6 @@ declare_request! {
             found.push((queue.id(), priority));
         }
         Ok(found)
-    }
-}
-
-/// A partition, or a node with several, that a worker asks for jobs.
-pub(super) struct Turn<T> {
-    pub source: T,
-    /// The lowest priority that it may deliver, given the partitions that have not had their turn.
-    pub min_priority: u8,
-    /// Its next job has a lower one.
-    pub is_outranked: bool,
-    /// The tenants whose turn goes to those of other partitions.
-    pub left_out: BTreeSet<u64>,
-}
-
-impl Priorities {
-    /// The order in which streams, pulls and share sessions ask for their next job: by priority, then an isolated job for
-    /// which the worker is free, then in rotation from `first` on.
-    pub(super) fn turns<T, S: AsRef<[ShardId]>>(
-        mut self,
-        mut sources: Vec<T>,
-        (first, spread): (usize, &Spread),
-        shards: impl Fn(&T) -> S,
-        has_isolated: impl Fn(&T) -> bool,
-    ) -> Vec<Turn<T>> {
-        let first = first % sources.len().max(1);
-        sources.rotate_left(first);
-        let best_of = |all: &Self, shards: S| {
-            shards.as_ref().iter().filter_map(|shard| all.next.get(shard)).copied().max()
-        };
-        sources.sort_by_cached_key(|source| (Reverse(best_of(&self, shards(source))), !has_isolated(source)));
-        let turn = |source| {
-            let own = shards(&source).as_ref().iter().filter_map(|shard| self.next.remove(shard)).max();
-            let min_priority = self.next.values().copied().fold(self.floor, u8::max);
-            let is_outranked = own.is_some_and(|own| own < min_priority);
-            let (left_out, of_tenants) =
-                shards(&source).as_ref().first().map(|id| spread.draw(*id)).unwrap_or_default();
-            Turn { source, min_priority: min_priority.max(of_tenants), is_outranked, left_out }
-        };
-        sources.into_iter().map(turn).collect()
     }
 }
 

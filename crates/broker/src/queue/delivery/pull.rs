@@ -6,9 +6,7 @@
 pub(crate) mod wait;
 
 use super::AcquireRequest;
-use super::fairness::Spread;
 use super::offer::Offer;
-use super::priorities::{Priorities, Turn};
 use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
@@ -24,6 +22,7 @@ use crate::queue::types::names::check_group;
 use crate::queue::types::request::{
     Delivery, Pull, ReleaseUnsent, Settlement, Side, StreamOptions, is_default,
 };
+use crate::queue::types::turns::{Priorities, Spread, Turn};
 use crate::queue::types::worker::Worker;
 use crate::telemetry::metrics;
 use flotilla_types::error::Describe;

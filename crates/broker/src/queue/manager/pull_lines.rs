@@ -3,32 +3,34 @@
 //! A record therefore wakes one pull of each node, and idle pulls cost the leaders nothing. Leaders could instead wake one
 //! pull per record, but they cannot tell whether another leader has already served it.
 
-use crate::queue::types::request::Side;
-use flotilla_types::{GroupId, NodeId, ShardId, TopicName};
+use flotilla_types::{NodeId, ShardId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-type Key = (GroupId, TopicName, usize);
-/// A fair lock, held by the pull that the next response wakes. The polls end with the last pull.
-type Line = tokio::sync::Mutex<Polls>;
+/// A fair lock for each key. Its value lasts while a caller has joined its line.
+#[derive(Debug)]
+pub(in crate::queue) struct Lines<K, T>(Mutex<BTreeMap<K, Weak<tokio::sync::Mutex<T>>>>);
 
-#[derive(Debug, Default)]
-pub(in crate::queue) struct PullLines(Mutex<BTreeMap<Key, Weak<Line>>>);
+impl<K, T> Default for Lines<K, T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
 
-/// The long polls in flight. They outlive the pull that started them.
+/// The long polls in flight, held by the pull that the next response wakes. They end with the last pull of their line.
 #[derive(Debug, Default)]
 pub(in crate::queue) struct Polls {
     shards: BTreeMap<NodeId, Vec<ShardId>>,
     tasks: JoinSet<NodeId>,
 }
 
-impl PullLines {
-    pub fn join(&self, group: &GroupId, topic: &TopicName, side: Side) -> Arc<Line> {
+impl<K: Ord, T: Default> Lines<K, T> {
+    pub fn join(&self, key: K) -> Arc<tokio::sync::Mutex<T>> {
         let mut lines = self.0.lock();
-        let known = lines.entry((group.clone(), topic.clone(), side as usize)).or_default();
+        let known = lines.entry(key).or_default();
         let line = known.upgrade().unwrap_or_default();
         *known = Arc::downgrade(&line);
         line

@@ -1,10 +1,12 @@
 //! What pulls and idle workers cost the nodes of a cluster.
 
+use super::filters::set;
 use super::*;
-use crate::admin::Rule;
+use crate::admin::{CreateTopic, Rule};
 use crate::produce::NewRecord;
 use crate::testing::{Cluster, administrator, create};
-use flotilla_types::NodeId;
+use flotilla_types::{NodeId, Selector};
+use futures::future::join_all;
 use std::collections::BTreeSet;
 use tokio::task::JoinSet;
 
@@ -12,8 +14,7 @@ const PARTITIONS: u32 = 12;
 
 async fn start() -> Cluster {
     let cluster = Cluster::start(3, |_| ()).await;
-    let create =
-        crate::admin::CreateTopic { replication_factor: 3, partition_count: PARTITIONS, ..create("orders") };
+    let create = CreateTopic { replication_factor: 3, partition_count: PARTITIONS, ..create("orders") };
     let broker = cluster.broker(NodeId(1));
     broker.create_topic(&context(), create).await.unwrap();
     configure(broker, Policy::default()).await;
@@ -50,6 +51,42 @@ async fn most_pulls_of_a_backlog_stay_on_their_node_and_no_node_is_left_out() {
     assert_eq!(served.len(), 3);
     let requests = forwarded(&cluster) - before;
     assert!(requests <= 150, "{requests} requests for 300 jobs");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_streams_of_a_worker_share_their_comparisons_of_partitions() {
+    const MANY: u32 = 48;
+    let tenant = Setting::FairBy(Some(Selector::Key));
+    for setting in [tenant, Setting::PriorityBy(Some("header:priority".parse().unwrap()))] {
+        let cluster = Cluster::start(3, |_| ()).await;
+        let topic_of_many = CreateTopic { replication_factor: 3, partition_count: MANY, ..create("orders") };
+        let first = cluster.broker(NodeId(1));
+        first.create_topic(&context(), topic_of_many).await.unwrap();
+        configure(first, Policy::default()).await;
+        set(first, setting.clone()).await;
+        let record = |number| NewRecord { partition: Some(PartitionId(number)), ..NewRecord::default() };
+        first.send_records(&context(), &topic(), &(0..MANY).map(record).collect::<Vec<_>>()).await.unwrap();
+
+        let mut streams = Vec::new();
+        for (number, placed) in (0..).zip(first.routes().topics[&topic()].partitions.clone()) {
+            let request = Open { partitions: vec![(topic(), PartitionId(number))], ..open("w", Vec::new()) };
+            let opened = async || {
+                let leader = cluster.broker(first.core.who_leads(&placed)?);
+                leader.receive(&context(), request.clone()).await.ok()
+            };
+            streams.push(until("a stream", opened).await);
+        }
+        let before = forwarded(&cluster);
+        let events =
+            join_all(streams.iter().map(|stream| stream.next(Room { records: 1, bytes: 1 << 20 }))).await;
+        assert!(events.iter().all(|event| matches!(event, Ok(Event::Records(_)))), "{events:?}");
+        // Each comparison sends two.
+        let requests = forwarded(&cluster) - before;
+        assert!(
+            (1..=u64::from(MANY) / 2).contains(&requests),
+            "{setting:?}: {requests} requests for {MANY} streams"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -36,7 +36,7 @@ impl QueueManager {
     pub(super) async fn wait_in_line(self: &Arc<Self>, pull: &Pull, timeout: Duration) -> Option<NodeId> {
         self.metrics.queue_waiting.inc();
         let _counted = scopeguard::guard((), |()| _ = self.metrics.queue_waiting.dec());
-        let line = self.local.pull_lines.join(&pull.group, &pull.topic, pull.side);
+        let line = self.local.pull_lines.join((pull.group.clone(), pull.topic.clone(), pull.side as usize));
         let poll = |node, shards| {
             let wait = Wait { group: pull.group.clone(), shards, max_wait: WAIT_MAX, side: pull.side };
             Arc::clone(self).poll_leader(node, wait)

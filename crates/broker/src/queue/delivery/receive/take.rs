@@ -2,14 +2,13 @@
 
 use super::{Receiver, Room};
 use crate::queue::delivery::AcquireRequest;
-use crate::queue::delivery::fairness::Spread;
 use crate::queue::delivery::isolation::{GetLoad, Load};
 use crate::queue::delivery::offer::Offer;
-use crate::queue::delivery::priorities::{Priorities, Turn};
 use crate::queue::delivery::pull::{RECORDS_MAX, record_budget};
 use crate::queue::partition::QueuePartition;
 use crate::queue::partition::watch::{CHECK_INTERVAL, First};
 use crate::queue::table::Acquire;
+use crate::queue::types::turns::{Priorities, Spread, Turn};
 use crate::queue::{Delivery, Error};
 use flotilla_machine::queue::Settings;
 use flotilla_types::TimestampMs;
@@ -234,10 +233,10 @@ impl Receiver {
             return Ok(Default::default());
         }
         let (manager, group) = (Arc::clone(&self.manager), self.group.clone());
-        let topics = manager.topics_of(&manager.queue_record(&group));
-        let all = manager
-            .leaders_of(&self.queues.iter().map(|queue| &queue.place.topic).chain(&topics).collect())?;
-        if all.values().map(Vec::len).sum::<usize>() < 2 {
+        let (mut topics, routes) = (manager.topics_of(&manager.queue_record(&group)), manager.routes());
+        topics.extend(self.queues.iter().map(|queue| queue.place.topic.clone()));
+        if topics.iter().filter_map(|name| Some(routes.topics.get(name)?.partitions.len())).sum::<usize>() < 2
+        {
             return Ok(Default::default());
         }
         let mut own = self.queues.iter().map(|queue| queue.id()).collect::<Vec<_>>().into_iter();
@@ -245,11 +244,20 @@ impl Receiver {
         let connected = (manager.clock.monotonic().since(self.opened_at) >= STARTUP).then_some(holder);
         self.in_task(async move {
             if manager.next_with_records(&group, &mut own, side, Some(holder)).await.is_none() {
-                return Default::default();
+                return Ok(Default::default());
             }
-            manager.compare(&group, all, (by_priority, by_tenant), side, connected).await
+            // A library has a stream per partition, so those that wait together share the next comparison.
+            let line = manager.local.comparisons.join((group.clone(), side as usize, connected));
+            let (arrival, mut last) = (manager.local.next_number(), line.lock().await);
+            if last.0 < arrival {
+                let (number, all) =
+                    (manager.local.next_number(), manager.leaders_of(&topics.iter().collect())?);
+                *last =
+                    (number, manager.compare(&group, all, (by_priority, by_tenant), side, connected).await);
+            }
+            Ok(last.1.clone())
         })
-        .await
+        .await?
     }
 
     /// Runs work that takes a delivery lock, which a worker that does not read its stream would otherwise keep from the
