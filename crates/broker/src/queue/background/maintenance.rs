@@ -23,6 +23,7 @@ impl QueueManager {
     pub(crate) async fn run_maintenance(self: Arc<Self>) {
         tokio::join!(
             Arc::clone(&self).maintain_served(),
+            self.run_queue_metrics(),
             self.run_sweeps(),
             self.run_sync(),
             self.run_registry(),
@@ -54,7 +55,6 @@ impl QueueManager {
                         self.background.spawn(async move { queue.recover_missed(missed).await });
                     }
                 }
-                self.update_queue_metrics().await;
                 self.metrics.queue_memory_bytes.set(self.local.budget.used() as i64);
                 self.update_canary_series(&mut canaries);
                 self.local.counters.remove_unused(&self.metrics);
@@ -110,6 +110,13 @@ impl QueueManager {
             routes.topics.get(&queue.place.topic).is_some_and(|topic| topic.labels.contains_key(LABEL));
         if is_own && let Ok(handled) = queue.read_state(|state| state.start()) {
             self.propose_trim(&queue.shard, handled, ForcedTrim::default(), self.clock.wall());
+        }
+    }
+
+    async fn run_queue_metrics(self: &Arc<Self>) {
+        loop {
+            self.update_queue_metrics().await;
+            tokio::time::sleep(MAINTENANCE_INTERVAL).await;
         }
     }
 
