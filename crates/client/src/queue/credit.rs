@@ -13,6 +13,9 @@ use std::time::Duration;
 /// Jobs are requested this long before a slot is expected to be free. Longer than a round trip and a settlement.
 pub(super) const LOOKAHEAD: Duration = Duration::from_millis(200);
 
+/// The most partitions that share the free capacity at a time. Each delivery costs two commits, however few jobs it has.
+const SHARES_MAX: usize = 16;
+
 #[derive(Debug, Default)]
 struct Stream {
     /// The number of records that its leader may still send.
@@ -145,10 +148,12 @@ impl Credit {
         if free == 0 || self.streams.is_empty() {
             return grants;
         }
-        let share = free.div_ceil(self.streams.len());
+        let count = self.streams.len();
+        let (dry_share, full_share) = (free.div_ceil(count), free.div_ceil(count.min(SHARES_MAX)));
+        let share = |stream: &Stream| if stream.is_dry { dry_share } else { full_share };
         let counted = self.streams.values().filter(|stream| !stream.is_dry);
         let mut budget = free.saturating_sub(counted.map(|stream| stream.credit).sum());
-        let is_short = |(_, stream): &(&Key, &Stream)| stream.credit * 2 <= share;
+        let is_short = |(_, stream): &(&Key, &Stream)| stream.credit * 2 <= share(stream);
         let later = self.streams.range((self.last.as_ref().map_or(Unbounded, Excluded), Unbounded));
         let earlier = self.streams.iter().take_while(|(key, _)| Some(*key) <= self.last.as_ref());
         let mut last = None;
@@ -157,15 +162,15 @@ impl Credit {
                 if budget == 0 {
                     continue;
                 }
-                (budget, last) = (budget.saturating_sub(share - stream.credit), Some(key));
+                (budget, last) = (budget.saturating_sub(full_share - stream.credit), Some(key));
             }
-            grants.push((key.clone(), share - stream.credit));
+            grants.push((key.clone(), share(stream) - stream.credit));
         }
         self.last = last.cloned().or(self.last.take());
         for (key, _) in &grants {
             if let Some(stream) = self.streams.get_mut(key) {
                 stream.silent_since.take_if(|_| stream.credit == 0);
-                stream.credit = share;
+                stream.credit = share(stream);
             }
         }
         grants
@@ -205,6 +210,20 @@ mod tests {
             one.spent(&key(partition), 1);
             assert_eq!(one.grant(1), [], "the slot is taken");
         }
+    }
+
+    #[test]
+    fn many_partitions_take_turns_in_batches_and_empty_ones_keep_little_credit() {
+        let mut wide = open(480, 0, 2_500);
+        let turn = |from: u32| (from..from + 16).map(|partition| (key(partition), 30)).collect::<Vec<_>>();
+        assert_eq!(wide.grant(0), turn(0));
+        assert_eq!(wide.grant(0), []);
+        (0..16).for_each(|partition| wide.spent(&key(partition), 30));
+        assert_eq!(wide.grant(0), turn(16));
+        (16..32).for_each(|partition| wide.spent(&key(partition), 0));
+        wide.withdraw();
+        let dry = (16..32).map(|partition| (key(partition), 1));
+        assert_eq!(wide.grant(0), turn(32).into_iter().chain(dry).collect::<Vec<_>>());
     }
 
     #[test]

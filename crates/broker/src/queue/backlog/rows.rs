@@ -70,9 +70,10 @@ impl Rows {
                 }
                 Position::Lines(starts)
             }
-            Query::CountLines { priority, max } => {
-                let starts = self.line_starts(priority, 0, max + 1)?;
-                Position::Counted(priority, Some(starts).filter(|starts| starts.len() <= max))
+            Query::CountLines { priorities, max } => {
+                let count =
+                    |at| Ok((at, Some(self.line_starts(at, 0, max + 1)?).filter(|all| all.len() <= max)));
+                Position::Counted(priorities.into_iter().map(count).collect::<Result<_, _>>()?)
             }
             Query::Turn { priority, tenant, lines, except } => {
                 let starts = self.line_starts(priority, tenant, lines + 1)?;

@@ -98,7 +98,7 @@ pub(in crate::queue) enum Defer {
 pub(in crate::queue) enum Position {
     Unchanged,
     Lines(Vec<(Class, Option<Offset>)>),
-    Counted(u8, Option<Vec<(u64, Offset)>>),
+    Counted(Vec<(u8, Option<Vec<(u64, Offset)>>)>),
     Turn(u8, Option<u64>),
     EmptyKeys(Vec<u64>),
     Index { index: Index, next: Option<Key>, has_more: bool },

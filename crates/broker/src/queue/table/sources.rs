@@ -27,8 +27,8 @@ pub(in crate::queue) enum Source {
 pub(in crate::queue) enum Query {
     /// The first jobs of these lines.
     Lines(Vec<LineRead>),
-    /// No job, but the starts of up to `max` lines.
-    CountLines { priority: u8, max: usize },
+    /// No job, but the starts of up to `max` lines of each priority.
+    CountLines { priorities: Vec<u8>, max: usize },
     /// The first job of each of the next lines, except for those of some tenants.
     Turn { priority: u8, tenant: u64, lines: usize, except: BTreeSet<u64> },
     /// Up to `jobs` jobs of each key, from its offset on.
@@ -143,9 +143,10 @@ impl Table {
     }
 
     fn lines_to_count(&self) -> Option<Source> {
-        let priority =
-            (0..=PRIORITY_MAX).rfind(|priority| self.lines(*priority).extent == Extent::Unknown)?;
-        Some(Source::Rows(Query::CountLines { priority, max: self.lines_max() }))
+        let priorities: Vec<_> =
+            (0..=PRIORITY_MAX).filter(|at| self.lines(*at).extent == Extent::Unknown).collect();
+        (!priorities.is_empty())
+            .then(|| Source::Rows(Query::CountLines { priorities, max: self.lines_max() }))
     }
 
     fn ranked_source(&self, side: Side, wanted: usize) -> Option<Source> {

@@ -35,7 +35,7 @@ impl Priorities {
     /// The order in which streams, pulls and share sessions ask for their next job: by priority, then an isolated job for
     /// which the worker is free, then in rotation from `first` on.
     pub fn turns<T, S: AsRef<[ShardId]>>(
-        mut self,
+        self,
         mut sources: Vec<T>,
         (first, spread): (usize, &Spread),
         shards: impl Fn(&T) -> S,
@@ -47,9 +47,12 @@ impl Priorities {
             shards.as_ref().iter().filter_map(|shard| all.next.get(shard)).copied().max()
         };
         sources.sort_by_cached_key(|source| (Reverse(best_of(&self, shards(source))), !has_isolated(source)));
+        let mut left: BTreeSet<_> = self.next.iter().map(|(shard, priority)| (*priority, *shard)).collect();
         let turn = |source| {
-            let own = shards(&source).as_ref().iter().filter_map(|shard| self.next.remove(shard)).max();
-            let min_priority = self.next.values().copied().fold(self.floor, u8::max);
+            let mut remove =
+                |shard: &ShardId| left.take(&(*self.next.get(shard)?, *shard)).map(|(own, _)| own);
+            let own = shards(&source).as_ref().iter().filter_map(&mut remove).max();
+            let min_priority = left.last().map_or(0, |(best, _)| *best).max(self.floor);
             let is_outranked = own.is_some_and(|own| own < min_priority);
             let (left_out, of_tenants) =
                 shards(&source).as_ref().first().map(|id| spread.draw(*id)).unwrap_or_default();
