@@ -15,6 +15,9 @@ pub struct Pool {
     waiting: AtomicUsize,
     queue: usize,
     metrics: Metrics,
+    /// No work starts while a test holds the write lock.
+    #[cfg(test)]
+    pub(crate) pause: tokio::sync::RwLock<()>,
 }
 
 /// The pool's queue is full.
@@ -33,12 +36,19 @@ pub(crate) enum WhenFull {
 impl Pool {
     /// Runs up to `threads` jobs, and queues up to `queue` more.
     pub(crate) fn threads(threads: usize, queue: usize, metrics: Metrics) -> Self {
-        Self { places: Some(Arc::new(Semaphore::new(threads))), waiting: AtomicUsize::new(0), queue, metrics }
+        Self { places: Some(Arc::new(Semaphore::new(threads))), queue, ..Self::in_place(metrics) }
     }
 
     /// Runs each job immediately on the calling task.
     pub(crate) fn in_place(metrics: Metrics) -> Self {
-        Self { places: None, waiting: AtomicUsize::new(0), queue: usize::MAX, metrics }
+        Self {
+            places: None,
+            waiting: AtomicUsize::new(0),
+            queue: usize::MAX,
+            metrics,
+            #[cfg(test)]
+            pause: tokio::sync::RwLock::default(),
+        }
     }
 
     /// Whether a job would start immediately on another thread.
@@ -71,6 +81,8 @@ impl Pool {
         when_full: WhenFull,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, PoolFull> {
+        #[cfg(test)]
+        drop(self.pause.read().await);
         let Some(places) = &self.places else { return Ok(work()) };
         let place = match places.clone().try_acquire_owned() {
             Ok(place) => place,

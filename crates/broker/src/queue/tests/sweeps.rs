@@ -93,3 +93,14 @@ async fn a_backlog_in_which_nothing_is_due_causes_no_reads_and_lets_its_shard_qu
     assert_eq!(activity(), before);
     assert!(shard.is_quiesced() && broker.queues.local.used().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_expires_while_the_depth_metrics_wait_for_a_read() {
+    let node = node_after(Policy::default(), &[Step::Plain(1), Step::Delayed(100, HOUR_MS)]).await;
+    let broker = &node.broker;
+    until("parked jobs", async || super::deep::parked(broker) > 0).await;
+    let request = Pull { lease: Some(Duration::from_secs(10)), ..pull(1) };
+    assert_eq!(offsets(&broker.pull(&context(), request).await.unwrap()), [0]);
+    let _paused = broker.core.pool.pause.write().await;
+    until("the expiry", async || broker.metrics().queue_leases_expired.get() == 1).await;
+}
