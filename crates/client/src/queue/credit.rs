@@ -16,6 +16,12 @@ pub(super) const LOOKAHEAD: Duration = Duration::from_millis(200);
 /// The most partitions that share the free capacity at a time. Each delivery costs two commits, however few jobs it has.
 const SHARES_MAX: usize = 16;
 
+/// A stream is silent after this many average response times, and at least [`LOOKAHEAD`]. With a fixed time, overloaded leaders
+/// would get credit for ever more partitions.
+const SILENCE_FACTOR: u32 = 4;
+/// A later response counts as this one, because its leader was probably not running.
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(2);
+
 #[derive(Debug, Default)]
 struct Stream {
     /// The number of records that its leader may still send.
@@ -39,6 +45,9 @@ pub(crate) struct Credit {
     started_at: Monotonic,
     /// The moving average of the handler's duration.
     average: Option<Duration>,
+    /// The moving average of the time until a leader responds to credit, as far as the checks can tell.
+    response_time: Duration,
+    checked_at: Monotonic,
     streams: BTreeMap<Key, Stream>,
     /// The stream that last had its turn.
     last: Option<Key>,
@@ -54,6 +63,8 @@ impl Credit {
             is_stuck: false,
             started_at: Monotonic::default(),
             average: None,
+            response_time: Duration::ZERO,
+            checked_at: Monotonic::default(),
             streams: BTreeMap::new(),
             last: None,
         }
@@ -110,8 +121,10 @@ impl Credit {
     /// Detects long jobs and leaders that do not respond. Called periodically.
     pub(crate) fn check(&mut self, running: usize, now: Monotonic) {
         self.is_stuck = running >= self.concurrency && now.since(self.started_at) >= LOOKAHEAD;
+        self.checked_at = now;
+        let timeout = LOOKAHEAD.max(self.response_time * SILENCE_FACTOR);
         for stream in self.streams.values_mut().filter(|stream| stream.credit > 0 && !stream.is_dry) {
-            stream.is_dry = now.since(*stream.silent_since.get_or_insert(now)) >= LOOKAHEAD;
+            stream.is_dry = now.since(*stream.silent_since.get_or_insert(now)) >= timeout;
         }
     }
 
@@ -137,6 +150,10 @@ impl Credit {
     /// A partition has responded with this many records, which may be none.
     pub(crate) fn spent(&mut self, key: &Key, records: usize) {
         if let Some(stream) = self.streams.get_mut(key) {
+            if !stream.is_dry || stream.silent_since.is_some() {
+                let waited = stream.silent_since.map_or(Duration::ZERO, |since| self.checked_at.since(since));
+                self.response_time = (self.response_time * 15 + waited.min(RESPONSE_TIME_MAX)) / 16;
+            }
             stream.credit = stream.credit.saturating_sub(records);
             (stream.is_dry, stream.silent_since) = (records == 0 || stream.credit > 0, None);
         }
@@ -239,6 +256,19 @@ mod tests {
         one.spent(&key(2), 1);
         one.withdraw();
         assert_eq!(one.grant(0), [(key(0), 1), (key(1), 1), (key(2), 1)], "dry ones need no turn");
+    }
+
+    #[test]
+    fn slow_leaders_do_not_get_credit_for_ever_more_partitions() {
+        let (mut credit, mut requested, mut counts) = (open(16, 0, 2_500), Vec::new(), Vec::new());
+        // Every leader responds after a second.
+        for ms in (0..20_000).step_by(100) {
+            credit.check(0, at(ms));
+            requested.extract_if(.., |(due, _)| *due <= ms).for_each(|(_, key)| credit.spent(&key, 1));
+            requested.extend(credit.grant(0).into_iter().map(|(key, _)| (ms + 1_000, key)));
+            counts.push(requested.len());
+        }
+        assert!(counts[50..].iter().all(|count| *count == 16), "{counts:?}");
     }
 
     #[test]
