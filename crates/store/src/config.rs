@@ -10,8 +10,9 @@ use std::time::Duration;
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
 
-/// Threads for flushing and compacting.
-pub const BACKGROUND_JOBS: u32 = 2;
+/// One thread flushes, and one compacts. RocksDB uses the others when tables pile up, so that a long compaction of the log or
+/// of the parked jobs does not stop all writes.
+pub const BACKGROUND_JOBS: u32 = 4;
 
 /// The table `[store]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Settings)]

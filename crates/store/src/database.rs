@@ -191,6 +191,53 @@ fn base_family(cache: &Cache) -> Options {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rocksdb::CompactionDecision;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::{RwLock, mpsc};
+    use std::time::Duration;
+
+    #[test]
+    fn long_compactions_do_not_hold_up_those_of_another_family() {
+        let (home, config) = (tempfile::tempdir().unwrap(), Config::default());
+        let (gate, (started, starts)) = (Arc::new(RwLock::new(())), mpsc::sync_channel(family::ALL.len()));
+        let families = family::ALL.map(|name| {
+            let (mut options, gate, started) = (Options::default(), Arc::clone(&gate), started.clone());
+            if name != family::STATE {
+                let is_first = AtomicBool::new(true);
+                options.set_compaction_filter("gate", move |_, _: &[u8], _: &[u8]| {
+                    if is_first.swap(false, Ordering::Relaxed) {
+                        started.send(name).unwrap();
+                        drop(gate.read());
+                    }
+                    CompactionDecision::Keep
+                });
+            }
+            ColumnFamilyDescriptor::new(name, options)
+        });
+        let db = DB::open_cf_descriptors(&options(&config, Access::Create), home.path(), families).unwrap();
+        let closed = gate.write().unwrap();
+        // Half as many tables as stop the writes.
+        let flush_tables = |name| {
+            let rows = db.cf_handle(name).unwrap();
+            for _ in 0..18 {
+                db.put_cf(rows, b"key", b"value").unwrap();
+                db.flush_cf(rows).unwrap();
+            }
+        };
+        for name in [family::LOG, family::JOBS] {
+            flush_tables(name);
+            assert_eq!(starts.recv_timeout(Duration::from_secs(60)), Ok(name));
+        }
+        flush_tables(family::STATE);
+        let tables =
+            || db.property_int_value_cf(db.cf_handle(family::STATE).unwrap(), "rocksdb.num-files-at-level0");
+        let is_compacted = (0..6_000).any(|_| {
+            std::thread::sleep(Duration::from_millis(10));
+            tables().unwrap().unwrap() < 8
+        });
+        assert!(is_compacted, "{:?} tables", tables());
+        drop(closed);
+    }
 
     #[test]
     fn the_error_texts_of_rocksdb_are_classified() {
