@@ -45,7 +45,7 @@ pub(crate) struct Credit {
     started_at: Monotonic,
     /// The moving average of the handler's duration.
     average: Option<Duration>,
-    /// The moving average of the time until a leader responds to credit, as far as the checks can tell.
+    /// The moving average of the time until a leader responds to credit, measured by the checks.
     response_time: Duration,
     checked_at: Monotonic,
     streams: BTreeMap<Key, Stream>,

@@ -95,7 +95,7 @@ impl State {
                 starts.into_iter().for_each(|(class, at)| self.table.set_line_start(class, at));
             }
             Position::Counted(all) => {
-                all.into_iter().for_each(|(at, starts)| self.table.set_lines(at, starts))
+                all.into_iter().for_each(|(at, starts)| self.table.set_lines(at, starts));
             }
             Position::Turn(priority, next) => self.table.set_turn(priority, next),
             Position::EmptyKeys(keys) => self.backlog.stale_keys.extend(keys),

@@ -93,12 +93,15 @@ pub(in crate::queue) enum Defer {
     All,
 }
 
+/// The tenant and the first offset of each line of a priority, unless there are too many.
+type LineStarts = Option<Vec<(u64, Offset)>>;
+
 /// Where a [`Query`] continues.
 #[derive(Debug)]
 pub(in crate::queue) enum Position {
     Unchanged,
     Lines(Vec<(Class, Option<Offset>)>),
-    Counted(Vec<(u8, Option<Vec<(u64, Offset)>>)>),
+    Counted(Vec<(u8, LineStarts)>),
     Turn(u8, Option<u64>),
     EmptyKeys(Vec<u64>),
     Index { index: Index, next: Option<Key>, has_more: bool },
