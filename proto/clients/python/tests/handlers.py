@@ -5,10 +5,13 @@ import ctypes
 import os
 import sys
 import time
+from contextvars import ContextVar
 
 from packaging.version import Version
 
 import flotilla_client as fc
+
+TENANT = ContextVar("tenant", default="none")
 
 
 def act(job: fc.Job) -> None:
@@ -76,3 +79,16 @@ def fail(job: fc.Job) -> None:
 
 async def fail_async(job: fc.Job) -> None:
     fail(job)
+
+
+def switch_tenant(job: fc.Job) -> None:
+    before = TENANT.get()
+    TENANT.set(f"tenant {job.offset}")
+    raise fc.Reject(f"{before}, then {TENANT.get()}")
+
+
+async def switch_tenant_async(job: fc.Job) -> None:
+    before = TENANT.get()
+    TENANT.set(f"tenant {job.offset}")
+    await asyncio.sleep(0.001)
+    raise fc.Reject(f"{before}, then {TENANT.get()}")

@@ -74,6 +74,23 @@ def test_whatever_a_handler_raises_fails_its_attempt(
 
 @each_api
 @each_place
+def test_each_job_starts_from_the_workers_context(queue: Scratch, api: Api, processes: bool) -> None:
+    queue.send("a", "b", "c")
+    handler = handlers.switch_tenant_async if api.is_async else handlers.switch_tenant
+
+    async def body(client: Any) -> None:
+        token = handlers.TENANT.set("worker")
+        await done(client.work(queue.name, handler=handler, processes=processes, breaker_failures=0, until_empty=True))
+        handlers.TENANT.reset(token)
+
+    api.run(body)
+    first = "none" if processes else "worker"
+    reasons = sorted(letter.reason for letter in queue.client.list_dead_letters(queue.name))
+    assert reasons == [f"{first}, then tenant {offset}" for offset in range(3)]
+
+
+@each_api
+@each_place
 def test_a_failure_has_the_handlers_frames(queue: Scratch, api: Api, processes: bool) -> None:
     records = {key: value for key, value, _, _ in STACKS} | {b"recursion": b"", b"long": b""}
     queue.client.configure_queue_group(queue.name, max_deliveries=1)

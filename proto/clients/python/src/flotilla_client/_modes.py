@@ -10,6 +10,7 @@ import queue
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from contextvars import copy_context
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -102,7 +103,7 @@ class Mode:
 
     def spawn(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
         """Runs application code concurrently. Returns its task if it can be cancelled."""
-        threading.Thread(target=complete, args=(coroutine,), name="flotilla-handler", daemon=True).start()
+        threading.Thread(target=copy_context().run, args=(complete, coroutine), name="flotilla-handler", daemon=True).start()
         return None
 
     async def _sleep(self, signal: Signal, condition: Condition, timeout: float) -> None:

@@ -1,6 +1,10 @@
 """Calls a handler, and converts its result to a settlement."""
 
-from collections.abc import Callable
+import types
+from collections.abc import Callable, Coroutine, Generator
+from contextvars import copy_context
+from functools import partial
+from typing import Any
 
 from .. import _arguments
 from .._modes import Mode, NotAwaitedError
@@ -28,7 +32,7 @@ async def handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
     try:
         with job.process_span():
             try:
-                await _call(mode, handler, job)
+                await _in_new_context(_call(mode, handler, job))
             except Release as released:
                 return {**RELEASE, "delay": released.delay}
     except Reject as reject:
@@ -47,9 +51,24 @@ def fail_attempt(job: Job, error: BaseException) -> Settlement:
     return failure("retry", reason_of(error), stack=stack_of(error))
 
 
+@types.coroutine
+def _in_new_context(call: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
+    """Awaits a call in a copy of the context, so that its variables do not reach the next job. It needs no event loop."""
+    context, step = copy_context(), partial(call.send, None)
+    while True:
+        try:
+            awaited = context.run(step)
+        except StopIteration:
+            return
+        try:
+            step = partial(call.send, (yield awaited))
+        except BaseException as error:
+            step = partial(call.throw, error)
+
+
 async def _call(mode: Mode, handler: Handler, job: Job) -> None:
     """Returns once the records that the handler has sent are stored."""
-    HANDLER_SENDS.set(sends := HandlerSends())  # The thread or task runs only handlers.
+    HANDLER_SENDS.set(sends := HandlerSends())
     try:
         if (result := handler(job)) is not None:
             _raise_if_outcome(await mode.resolve(result))
