@@ -95,9 +95,18 @@ function encode(job: unknown): string {
   let defect = `it is of type ${types.isUint8Array(job) ? "Uint8Array" : typeof job}`;
   try {
     const text = types.isUint8Array(job) ? undefined : (JSON.stringify(job) as string | undefined);
-    if (text !== undefined) return text;
+    // A replacer is slow, so it runs only if a value may have been lost.
+    if (text !== undefined) return text.includes("{}") ? JSON.stringify(job, refuseOpaque) : text;
   } catch (error) {
     defect = describe(error);
   }
   throw invalid(`the job cannot be encoded as JSON (${defect}): convert that value, or send bytes with a producer`);
+}
+
+/** `JSON.stringify` writes `{}` for a `Promise`, a `Map`, an `Error` and other built-in objects. */
+function refuseOpaque(key: string, value: unknown): unknown {
+  if (typeof value !== "object" || value === null || check.isPlainObject(value)) return value;
+  if ("length" in value || types.isBoxedPrimitive(value) || Object.keys(value).length > 0) return value;
+  const type = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  throw new TypeError(`${key === "" ? "it" : `its property ${JSON.stringify(key)}`} is of type ${type}`);
 }

@@ -32,6 +32,22 @@ describe("a queue", { skip }, () => {
     }
   }
 
+  test("a job that JSON would store without its data is refused", async () => {
+    const queue = client.queue("opaque");
+    await queue.create({ partitions: 1 });
+    const values = [Promise.resolve(1), new Map([[1, 2]]), new Set([1]), new Error("a"), /a/, new ArrayBuffer(1)];
+    for (const value of values) {
+      const type = `is of type ${value.constructor.name}`;
+      await assert.rejects(queue.send(value), { name: "InvalidArgumentError", message: new RegExp(`it ${type}`) });
+      await assert.rejects(queue.send([{ user: value }]), { message: new RegExp(`its property "user" ${type}`) });
+    }
+    assert.equal(await queue.send({ empty: {}, list: [], text: "{}", at: new Date(0) }), "opaque/0@0");
+    const seen: unknown[] = [];
+    await queue.work((job: Job) => seen.push(job.json()), { untilEmpty: true });
+    assert.deepEqual(seen, [{ empty: {}, list: [], text: "{}", at: "1970-01-01T00:00:00.000Z" }]);
+    await queue.delete();
+  });
+
   test("a failed job is found and retried", async () => {
     const queue = client.queue("emails");
     const value = { name: "Zoë", tags: [1, null] };
