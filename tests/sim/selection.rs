@@ -14,7 +14,7 @@ const REGRESSIONS: [u64; 7] =
 /// Each family of seeds: its base, the number of its seeds in [`Selection::all`], and how many of those run twice.
 const FAMILIES: [(u64, u64, u64); 14] = [
     (WITH_STALLS, 18, 1),
-    (WITH_JOBS, 8, 1),
+    (WITH_JOBS, 9, 1),
     (WITH_SUBSCRIBERS, 6, 1),
     (WITH_DAMAGED_ARCHIVE, 4, 1),
     (WITH_ARCHIVE, 4, 1),
