@@ -50,6 +50,8 @@ macro_rules! with_queue_settings {
             17, Sqs, sqs: SqsAttributes, OLDEST, "none", "SQS attributes such as DelaySeconds=5";
             /// Whether a worker has created the group, and no change has declared it since. Users cannot set it.
             18, Implicit, implicit: bool, V0_5, "false", "true or false";
+            /// Whether only one job at a time is delivered while the attempts keep failing. Queues that SQS creates have it off.
+            19, CircuitBreaker, circuit_breaker: bool, V0_5, "true", "true or false";
         }
     };
 }
@@ -214,7 +216,8 @@ mod tests {
     #[test]
     fn every_setting_has_a_text_form() {
         let released = ["key == \"a\"", "50/s", "5%", "header:p", "key", "3", "false", "false", "true"];
-        let samples = [&released[..], &["true", "true", "0", "5", "1", "true", "DelaySeconds=5"]].concat();
+        let samples =
+            [&released[..], &["true", "true", "0", "5", "1", "true", "DelaySeconds=5", "false"]].concat();
         assert_eq!(Setting::all().count(), samples.len());
         for (SettingInfo { name, expected, .. }, text) in Setting::all().zip(samples) {
             let settings = Settings::default().with(&[Setting::parse(name, Some(text)).unwrap()]);
