@@ -1,5 +1,6 @@
 //! Enums that clients and nodes share. Those with `Unknown` have it for the values of a newer node.
 
+use crate::{TimestampMs, position};
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
@@ -52,6 +53,33 @@ pub enum ReplayTo {
     Group,
     /// Append it to the source topic, where every group receives it as a new record.
     Topic,
+}
+
+/// The first record that a new queue receives.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum QueueStart {
+    /// The oldest stored record. The default.
+    #[default]
+    Oldest,
+    /// The first record that is stored after the queue's creation.
+    End,
+    /// The first record that was stored at or after this time.
+    At(TimestampMs),
+}
+
+impl QueueStart {
+    /// Parses `oldest`, `end` or a time. A relative time, such as `-1h`, counts from `now`.
+    pub fn parse(text: &str, now: TimestampMs) -> Result<Self, String> {
+        match text {
+            "oldest" => Ok(Self::Oldest),
+            "end" => Ok(Self::End),
+            _ if text.starts_with(char::is_alphabetic) => {
+                Err("expected end, oldest, or a time such as 2026-11-01T10:00Z or -1h".to_owned())
+            }
+            _ => position::time(text, now).map(Self::At),
+        }
+    }
 }
 
 /// How far a reader sees.

@@ -159,6 +159,14 @@ pub struct ClusterId(pub Uuid);
 pub struct StoreId(pub Uuid);
 
 impl ClusterId {
+    /// The id of a node that runs with `--dev`. Each of its data directories replaces the second half.
+    pub const DEVELOPMENT: Self = Self::from_number(0x666c_6f74_696c_6c61_0000_0000_0000_0de0);
+
+    /// Whether the cluster was created with `--dev`.
+    pub const fn is_development(self) -> bool {
+        self.get() >> 64 == Self::DEVELOPMENT.get() >> 64
+    }
+
     /// The id as a number, for serialization.
     pub const fn get(self) -> u128 {
         self.0.as_u128()

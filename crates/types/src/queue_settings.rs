@@ -44,7 +44,7 @@ macro_rules! with_queue_settings {
             14, MaxReleases, max_releases: u32, OLDEST, "20", "a number from 0";
             /// The number of crashes or expired leases after which a job is delivered alone. With 0, none ever is.
             15, IsolateAfter, isolate_after: u32, OLDEST, "3", "a number from 0";
-            /// Whether a dead letter in the topic of the group's name is handled once the group has settled it.
+            /// Whether a dead letter in the group's topics is handled once the group has settled it. A topic has one such group.
             16, OwnsDeadLetters, owns_dead_letters: bool, OLDEST, "false", "true or false";
             /// The queue attributes that apply only to SQS requests.
             17, Sqs, sqs: SqsAttributes, OLDEST, "none", "SQS attributes such as DelaySeconds=5";

@@ -1,9 +1,11 @@
-//! The effects of a change, and their confirmation.
+//! The effects of a change, their confirmation, and the start of a new queue.
 
-use super::Invalid;
+use super::{Invalid, timestamp_from_wire, timestamp_to_wire};
 use crate::v1;
 use crate::v1::change_request::{Confirm as WireConfirm, EffectIds};
 use crate::v1::effect::{Kind, Precision};
+use crate::v1::queue_start::Start;
+use flotilla_types::api::QueueStart;
 use flotilla_types::effect::{Confirm, Count, Effect, EffectKind};
 
 /// The limits of a `QuotaEntry`, in the order of `QuotaLimits::each`.
@@ -25,23 +27,8 @@ const KINDS: [(EffectKind, Kind); 8] = [
 pub fn effect_to_wire(effect: Effect) -> v1::Effect {
     let Effect { id, kind, name, topic, count, needs_confirmation, message } = effect;
     let kind = KINDS.iter().find(|(known, _)| *known == kind).map_or(Kind::Unspecified, |(_, wire)| *wire);
-    let precision = match count {
-        None => Precision::Unspecified,
-        Some(Count::Exact(_)) => Precision::Exact,
-        Some(Count::UpTo(_)) => Precision::UpTo,
-        Some(Count::Unknown) => Precision::Unknown,
-    };
-    let count = i64::try_from(count.and_then(Count::number).unwrap_or(0)).unwrap_or(i64::MAX);
-    v1::Effect {
-        id,
-        kind: kind.into(),
-        name,
-        topic,
-        count,
-        precision: precision.into(),
-        needs_confirmation,
-        message,
-    }
+    let v1::RecordCount { count, precision } = count.map(count_to_wire).unwrap_or_default();
+    v1::Effect { id, kind: kind.into(), name, topic, count, precision, needs_confirmation, message }
 }
 
 /// The inverse of [`effect_to_wire`]. An unknown kind becomes a protection, so that the effect is still displayed.
@@ -50,14 +37,52 @@ pub fn effect_from_wire(wire: v1::Effect) -> Effect {
         .iter()
         .find(|(_, known)| *known == wire.kind())
         .map_or(EffectKind::Protection, |(kind, _)| *kind);
-    let count = match Precision::try_from(wire.precision) {
-        Ok(Precision::Unspecified) => None,
-        Ok(Precision::Exact) => Some(Count::Exact(wire.count.unsigned_abs())),
-        Ok(Precision::UpTo) => Some(Count::UpTo(wire.count.unsigned_abs())),
-        Ok(Precision::Unknown) | Err(_) => Some(Count::Unknown),
-    };
+    let count = (wire.precision != i32::from(Precision::Unspecified))
+        .then(|| count_from_wire(v1::RecordCount { count: wire.count, precision: wire.precision }));
     let v1::Effect { id, name, topic, needs_confirmation, message, .. } = wire;
     Effect { id, kind, name, topic, count, needs_confirmation, message }
+}
+
+/// Converts a count.
+pub fn count_to_wire(count: Count) -> v1::RecordCount {
+    let precision = match count {
+        Count::Exact(_) => Precision::Exact,
+        Count::UpTo(_) => Precision::UpTo,
+        Count::Unknown => Precision::Unknown,
+    };
+    let count = i64::try_from(count.number().unwrap_or(0)).unwrap_or(i64::MAX);
+    v1::RecordCount { count, precision: precision.into() }
+}
+
+/// The inverse of [`count_to_wire`].
+pub fn count_from_wire(wire: v1::RecordCount) -> Count {
+    match wire.precision() {
+        Precision::Exact => Count::Exact(wire.count.unsigned_abs()),
+        Precision::UpTo => Count::UpTo(wire.count.unsigned_abs()),
+        Precision::Unspecified | Precision::Unknown => Count::Unknown,
+    }
+}
+
+/// Converts the start of a queue. The default is omitted.
+pub fn start_to_wire(start: QueueStart) -> Option<v1::QueueStart> {
+    let start = match start {
+        QueueStart::End => Start::End(true),
+        QueueStart::At(time) => Start::Time(timestamp_to_wire(time)),
+        _ => return None,
+    };
+    Some(v1::QueueStart { start: Some(start) })
+}
+
+/// The inverse of [`start_to_wire`].
+pub fn start_from_wire(wire: Option<v1::QueueStart>) -> Result<QueueStart, Invalid> {
+    match wire.and_then(|wire| wire.start) {
+        None | Some(Start::Oldest(true)) => Ok(QueueStart::Oldest),
+        Some(Start::End(true)) => Ok(QueueStart::End),
+        Some(Start::Time(time)) => timestamp_from_wire("start.time", time).map(QueueStart::At),
+        Some(Start::Oldest(false) | Start::End(false)) => {
+            Err(Invalid::new("start", "is false, expected oldest or end to be true, or a time"))
+        }
+    }
 }
 
 /// Converts a confirmation.
@@ -111,6 +136,9 @@ mod tests {
         for confirm in [Confirm::DryRun, Confirm::Nothing, Confirm::Effects(Vec::new()), Confirm::Everything]
         {
             assert_eq!(confirm_from_wire(confirm_to_wire(confirm.clone())), confirm);
+        }
+        for start in [QueueStart::Oldest, QueueStart::End, QueueStart::At(1_800_000_000_123)] {
+            assert_eq!(start_from_wire(start_to_wire(start)).unwrap(), start);
         }
         assert_eq!(confirm_from_wire(Some(WireConfirm::ConfirmAll(false))), Confirm::Nothing);
     }

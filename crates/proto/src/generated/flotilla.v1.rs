@@ -3883,6 +3883,11 @@ pub struct ProduceRequest {
     /// deduplication window that the topic sets applies to them, and not the default one.
     #[prost(bool, tag = "13")]
     pub copies: bool,
+    /// The queue that the jobs are for, by default the one of the topic's name. It implies `jobs`. If
+    /// its filter would skip records, nothing is stored, and record_errors lists them. A queue with
+    /// another name must read the topic, or the error is NOT_FOUND.
+    #[prost(string, tag = "14")]
+    pub queue: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceResponse {
@@ -4959,6 +4964,26 @@ pub struct Rate {
     #[prost(message, optional, tag = "2")]
     pub period: ::core::option::Option<::prost_types::Duration>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolveQueueRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ResolveQueueResponse {
+    /// If false, there is no such queue, and the other fields describe the topic of that name.
+    #[prost(bool, tag = "1")]
+    pub exists: bool,
+    /// The topics that the caller may describe, ordered by name. There is at least one.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The topic to which the queue's jobs are sent. Empty if it has none.
+    #[prost(string, tag = "3")]
+    pub default_topic: ::prost::alloc::string::String,
+    /// Why `default_topic` is empty.
+    #[prost(message, optional, tag = "4")]
+    pub default_topic_error: ::core::option::Option<Error>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReceiveRequest {
     #[prost(oneof = "receive_request::Request", tags = "1, 2, 3, 4")]
@@ -5238,6 +5263,7 @@ pub struct LeaseLost {
 pub struct PullRequest {
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
+    /// If empty, the records come from all of the queue's topics that the caller may read.
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
     /// 0 is treated as 1. A response has at most 1,000 records or 3 MiB.
@@ -5493,6 +5519,10 @@ pub struct Job {
     /// The start of Settlement.stack of the last failed attempt. It shares the bytes of `last_error`.
     #[prost(string, tag = "15")]
     pub stack: ::prost::alloc::string::String,
+    /// Only an operator can change its state now. False for a waiting, delayed, running, retrying or
+    /// uncommitted job. Nodes before version 0.5 do not set it.
+    #[prost(bool, tag = "16")]
+    pub is_final: bool,
 }
 /// Nested message and enum types in `Job`.
 pub mod job {
@@ -5581,6 +5611,38 @@ pub mod job {
             }
         }
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WaitJobsRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// 1 to 1,000 jobs.
+    #[prost(message, repeated, tag = "2")]
+    pub jobs: ::prost::alloc::vec::Vec<wait_jobs_request::Address>,
+    /// If unset, the call does not wait. The node shortens it to its setting broker.fetch_wait_max and
+    /// to the call's deadline, and also responds early when it stops.
+    #[prost(message, optional, tag = "3")]
+    pub max_wait: ::core::option::Option<::prost_types::Duration>,
+}
+/// Nested message and enum types in `WaitJobsRequest`.
+pub mod wait_jobs_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Address {
+        /// Any topic of the group.
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(int32, tag = "2")]
+        pub partition: i32,
+        #[prost(int64, tag = "3")]
+        pub offset: i64,
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WaitJobsResponse {
+    /// One for each address, in the order of the request. Without `read` on its topic, a job has only
+    /// its address, `state` and `is_final`.
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<Job>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryJobRequest {
@@ -6066,7 +6128,7 @@ pub mod stats_response {
         /// Set if the partition leader could not be queried. The remaining fields are then not valid.
         #[prost(message, optional, tag = "3")]
         pub error: ::core::option::Option<super::Error>,
-        /// Records that are ready for delivery, including those that have never been delivered.
+        /// Records that workers could receive now, including those that have never been delivered.
         #[prost(int64, tag = "4")]
         pub available: i64,
         /// Records that are leased to a worker.
@@ -6075,7 +6137,8 @@ pub mod stats_response {
         /// Records that are waiting for their backoff or their deliver_at_ms time.
         #[prost(int64, tag = "6")]
         pub delayed: i64,
-        /// With ORDER_KEY, records that are waiting for an earlier record with the same key.
+        /// Records that wait for other records: for an earlier one with the same key, or because of
+        /// max_in_flight or max_in_flight_per_tenant.
         #[prost(int64, tag = "7")]
         pub blocked: i64,
         /// Records that have expired or failed and are not yet stored in the dead-letter topic.
@@ -6150,6 +6213,10 @@ pub mod queue_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    /// A queue is a queue group, and its name identifies its topics. Where a request has a `group_id` and
+    /// its `topic` is empty, the queue's default topic applies: its only topic, or else the one of its
+    /// name. If it has neither, the call fails with INVALID_ARGUMENT. A name that is no queue stands for
+    /// the topic of that name. Nodes before version 0.5 require `topic`.
     #[derive(Debug, Clone)]
     pub struct QueueClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -6230,9 +6297,36 @@ pub mod queue_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Returns the topics of a queue. Any node accepts this call. It requires `describe` on the group,
+        /// or `write` on one of its topics. Fails with NOT_FOUND if there is neither a queue nor a topic of
+        /// this name. Nodes before version 0.5 return UNIMPLEMENTED.
+        pub async fn resolve_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResolveQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResolveQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/ResolveQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "ResolveQueue"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Streams records with credit-based flow control and accepts settlements on the same stream. Send
         /// this call to the partition leader. Leases remain valid after the stream ends. If the group does
-        /// not exist, it is created with the default policy.
+        /// not exist, it is created with the default policy, unless broker.queues.auto_create is false.
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ReceiveRequest>,
@@ -6257,8 +6351,8 @@ pub mod queue_client {
             self.inner.streaming(req, path, codec).await
         }
         /// Leases records with a long poll, for simple clients. Any node accepts this call and collects
-        /// records from the partition leaders. If the group does not exist, it is created with the default
-        /// policy. The caller counts as a worker for 10 seconds. If the group is deleted in that time, its
+        /// records from the partition leaders. If the group does not exist, it is created as by
+        /// Receive. The caller counts as a worker for 10 seconds. If the group is deleted in that time, its
         /// pulls fail with NOT_FOUND.
         ///
         /// A lost response costs each of its records one delivery attempt: a retry does not return them,
@@ -6447,6 +6541,33 @@ pub mod queue_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("flotilla.v1.Queue", "ListJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Waits until jobs are final, with a long poll. Any node accepts this call, and follows the
+        /// partition leaders. It stores nothing, so it can always be retried. To wait longer, repeat it with
+        /// the jobs that are not final. Nodes before version 0.5 return UNIMPLEMENTED.
+        pub async fn wait_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WaitJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WaitJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/WaitJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "WaitJobs"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the due time of jobs. Repeat the call with each next_page_token.
@@ -6711,6 +6832,16 @@ pub mod queue_server {
     /// Generated trait containing gRPC methods that should be implemented for use with QueueServer.
     #[async_trait]
     pub trait Queue: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the topics of a queue. Any node accepts this call. It requires `describe` on the group,
+        /// or `write` on one of its topics. Fails with NOT_FOUND if there is neither a queue nor a topic of
+        /// this name. Nodes before version 0.5 return UNIMPLEMENTED.
+        async fn resolve_queue(
+            &self,
+            request: tonic::Request<super::ResolveQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResolveQueueResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Receive method.
         type ReceiveStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ReceiveResponse, tonic::Status>,
@@ -6719,14 +6850,14 @@ pub mod queue_server {
             + 'static;
         /// Streams records with credit-based flow control and accepts settlements on the same stream. Send
         /// this call to the partition leader. Leases remain valid after the stream ends. If the group does
-        /// not exist, it is created with the default policy.
+        /// not exist, it is created with the default policy, unless broker.queues.auto_create is false.
         async fn receive(
             &self,
             request: tonic::Request<tonic::Streaming<super::ReceiveRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ReceiveStream>, tonic::Status>;
         /// Leases records with a long poll, for simple clients. Any node accepts this call and collects
-        /// records from the partition leaders. If the group does not exist, it is created with the default
-        /// policy. The caller counts as a worker for 10 seconds. If the group is deleted in that time, its
+        /// records from the partition leaders. If the group does not exist, it is created as by
+        /// Receive. The caller counts as a worker for 10 seconds. If the group is deleted in that time, its
         /// pulls fail with NOT_FOUND.
         ///
         /// A lost response costs each of its records one delivery attempt: a retry does not return them,
@@ -6803,6 +6934,16 @@ pub mod queue_server {
             request: tonic::Request<super::ListJobsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        >;
+        /// Waits until jobs are final, with a long poll. Any node accepts this call, and follows the
+        /// partition leaders. It stores nothing, so it can always be retried. To wait longer, repeat it with
+        /// the jobs that are not final. Nodes before version 0.5 return UNIMPLEMENTED.
+        async fn wait_jobs(
+            &self,
+            request: tonic::Request<super::WaitJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WaitJobsResponse>,
             tonic::Status,
         >;
         /// Changes the due time of jobs. Repeat the call with each next_page_token.
@@ -6886,6 +7027,10 @@ pub mod queue_server {
             tonic::Status,
         >;
     }
+    /// A queue is a queue group, and its name identifies its topics. Where a request has a `group_id` and
+    /// its `topic` is empty, the queue's default topic applies: its only topic, or else the one of its
+    /// name. If it has neither, the call fails with INVALID_ARGUMENT. A name that is no queue stands for
+    /// the topic of that name. Nodes before version 0.5 require `topic`.
     #[derive(Debug)]
     pub struct QueueServer<T> {
         inner: Arc<T>,
@@ -6962,6 +7107,51 @@ pub mod queue_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
+                "/flotilla.v1.Queue/ResolveQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResolveQueueSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::ResolveQueueRequest>
+                    for ResolveQueueSvc<T> {
+                        type Response = super::ResolveQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResolveQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::resolve_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResolveQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/flotilla.v1.Queue/Receive" => {
                     #[allow(non_camel_case_types)]
                     struct ReceiveSvc<T: Queue>(pub Arc<T>);
@@ -7347,6 +7537,49 @@ pub mod queue_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListJobsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/WaitJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct WaitJobsSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::WaitJobsRequest>
+                    for WaitJobsSvc<T> {
+                        type Response = super::WaitJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WaitJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::wait_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WaitJobsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -8139,6 +8372,10 @@ pub struct Group {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Whether a worker or a sender has created this queue group, and no change has declared it since.
+    /// Not set by ListGroups.
+    #[prost(bool, tag = "24")]
+    pub implicit: bool,
 }
 /// Nested message and enum types in `Group`.
 pub mod group {
@@ -9624,12 +9861,41 @@ pub struct QueueChange {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Where the queue starts in the topics that are new to it. It never moves a declared queue in its
+    /// other topics. If a worker has created the group, the jobs before the start are removed, which
+    /// needs a confirmation.
+    #[prost(message, optional, tag = "6")]
+    pub start: ::core::option::Option<QueueStart>,
+}
+/// The first record that a queue receives. If unset, it is the oldest one.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueStart {
+    #[prost(oneof = "queue_start::Start", tags = "1, 2, 3")]
+    pub start: ::core::option::Option<queue_start::Start>,
+}
+/// Nested message and enum types in `QueueStart`.
+pub mod queue_start {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Start {
+        #[prost(bool, tag = "1")]
+        Oldest(bool),
+        /// The first record that is stored after the change.
+        #[prost(bool, tag = "2")]
+        End(bool),
+        /// The first record that was stored at or after this time, which must not be in the future.
+        #[prost(message, tag = "3")]
+        Time(::prost_types::Timestamp),
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeResponse {
     /// What the change has done, or would do.
     #[prost(message, repeated, tag = "1")]
     pub effects: ::prost::alloc::vec::Vec<Effect>,
+    /// The stored records that the queue receives from the topics to which QueueChange.start applies.
+    /// Unset if there are no such topics. With a filter, it is an upper bound.
+    #[prost(message, optional, tag = "10")]
+    pub existing_records: ::core::option::Option<RecordCount>,
     /// Unset for a change without a result.
     #[prost(oneof = "change_response::Result", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub result: ::core::option::Option<change_response::Result>,
@@ -9660,6 +9926,13 @@ pub mod change_response {
         #[prost(message, tag = "9")]
         ChangedAcls(super::ChangeAclsResponse),
     }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordCount {
+    #[prost(int64, tag = "1")]
+    pub count: i64,
+    #[prost(enumeration = "effect::Precision", tag = "2")]
+    pub precision: i32,
 }
 /// Something that a change deletes, or a protection that it ends.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -14187,6 +14460,10 @@ pub struct SendRequest {
     /// From 1 to 10,000 records.
     #[prost(message, repeated, tag = "2")]
     pub records: ::prost::alloc::vec::Vec<NewRecord>,
+    /// If set, the records are jobs of this queue, as in ProduceRequest. `topic` then defaults to the
+    /// queue's default topic.
+    #[prost(string, tag = "3")]
+    pub queue: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SendResponse {
@@ -14197,6 +14474,9 @@ pub struct SendResponse {
     /// group. Log them.
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The topic that has the records.
+    #[prost(string, tag = "3")]
+    pub topic: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SendResult {
