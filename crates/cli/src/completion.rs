@@ -6,6 +6,7 @@ use crate::session::Session;
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use flotilla_client::Admin;
 use flotilla_client::groups::admin::GroupType;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Longest wait for suggestions.
@@ -49,6 +50,18 @@ pub fn consumer_groups() -> ArgValueCandidates {
 /// The queue groups there are.
 pub fn queue_groups() -> ArgValueCandidates {
     ArgValueCandidates::new(|| group_names(&[GroupType::Queue]))
+}
+
+/// For an argument that is a queue's name, or with `-g` a topic.
+pub fn queues_and_topics() -> ArgValueCandidates {
+    ArgValueCandidates::new(|| {
+        names(async |admin: Admin| {
+            let (queues, topics) = tokio::try_join!(admin.queue_groups(), admin.topics())?;
+            let queues = queues.into_iter().map(|queue| queue.group_id);
+            let all: BTreeSet<String> = queues.chain(topics.into_iter().map(|topic| topic.topic)).collect();
+            Ok(all.into_iter().collect())
+        })
+    })
 }
 
 fn group_names(types: &[GroupType]) -> Vec<CompletionCandidate> {

@@ -38,6 +38,8 @@ enum Code {
     Drift = 9,
     /// Unhealthy cluster, unsafe stop, or remaining damage
     Unhealthy = 10,
+    /// A job of `flotilla queue wait` has ended without success
+    Unsuccessful = 11,
     /// Interrupted by SIGINT, SIGTERM or SIGHUP
     Interrupted = 130,
 }
@@ -79,6 +81,9 @@ pub enum Failed {
     /// The cluster is unhealthy.
     #[error("{0}")]
     Unhealthy(String),
+    /// An awaited job has ended without an acknowledgement.
+    #[error("{0}")]
+    Unsuccessful(String),
     /// Any of these, and what to do about it.
     #[error("{failed}")]
     Hinted {
@@ -131,6 +136,7 @@ impl Failed {
             Self::Hinted { failed, .. } => return failed.code(),
             Self::Drift(_) => Code::Drift,
             Self::Unhealthy(_) => Code::Unhealthy,
+            Self::Unsuccessful(_) => Code::Unsuccessful,
             Self::Interrupted => Code::Interrupted,
             Self::Input(_) | Self::Other(_) | Self::Io(_) => Code::Error,
         };
@@ -290,9 +296,9 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
         Reason::NotFound if is_about("dead letter") => {
             Some("`flotilla dead-letter list TOPIC -g GROUP` lists the dead letters")
         }
-        Reason::NotFound if is_about("queue group") => Some(
-            "`flotilla queue list` lists the queues; create one with `flotilla queue create`, or start its first worker",
-        ),
+        Reason::NotFound if is_about("queue group") => {
+            Some("`flotilla queue list` lists the queues, and `flotilla queue create` creates one")
+        }
         Reason::AlreadyExists if is_about("queue group") => {
             Some("use `flotilla queue update` to change an existing queue group")
         }

@@ -4,6 +4,7 @@ mod arguments;
 mod deliveries;
 mod summary;
 
+pub(crate) use arguments::routing_key;
 pub use arguments::{Arguments, PartitionerName};
 pub(crate) use summary::SUMMARY;
 
@@ -42,10 +43,12 @@ const INTERRUPTED_WAIT: Duration = Duration::from_secs(5);
 
 /// The jobs of `flotilla queue send`.
 pub(crate) struct Jobs {
+    pub queue: String,
     pub topic: String,
     /// If there are none, the lines of stdin are sent.
     pub values: Vec<String>,
     pub key: Option<String>,
+    pub routing_key: Option<String>,
     pub headers: Vec<(String, String)>,
     pub delay: Option<Duration>,
     pub expire_after: Option<Duration>,
@@ -66,13 +69,14 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
 
 /// Produces jobs, and prints the address of each.
 pub(crate) async fn send_jobs(session: &Session, client: &Client, jobs: Jobs) -> Result<(), Failed> {
-    let Jobs { topic, values, key, headers, delay, expire_after } = jobs;
+    let Jobs { queue, topic, values, key, routing_key, headers, delay, expire_after } = jobs;
     let arguments = Arguments {
         key,
+        routing_key,
         headers,
         deliver_after: delay,
         expire_after,
-        are_jobs: true,
+        queue: Some(queue),
         ..Arguments::of_topic(&topic)
     };
     let input = if values.is_empty() {
@@ -120,7 +124,7 @@ async fn produce(
     if encoder.is_some() && !is_raw && !keeps_blank_lines {
         records.expect_json_values();
     }
-    if arguments.are_jobs {
+    if arguments.queue.is_some() {
         records.skip_blank_lines();
     }
     if arguments.tombstone {
@@ -131,7 +135,7 @@ async fn produce(
     let mut sending = Sending {
         copy_check: (!is_raw).then(|| CopyCheck::new(admin.clone())),
         // The node creates the queue group of jobs.
-        times_check: (!arguments.are_jobs).then_some(admin),
+        times_check: arguments.queue.is_none().then_some(admin),
         partition: arguments.partition.map(PartitionId),
         headers: headers(&arguments.headers),
         source,
@@ -147,7 +151,7 @@ async fn produce(
     }
     let ended = match sending.arguments.transactional_id.clone() {
         Some(id) => sending.in_transactions(client, id, options).await,
-        None if sending.arguments.are_jobs => sending.all(&client.producer(options).for_jobs()).await,
+        None if sending.arguments.queue.is_some() => sending.all(&client.producer(options).for_jobs()).await,
         None => sending.all(&client.producer(options)).await,
     };
     let summary = sending.deliveries.stored();
@@ -434,10 +438,11 @@ impl Sending {
             record = record.routing_key(routing_key);
         }
         let bytes = record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len);
-        let record = TimedRecord { record, deliver_at, expire_at }
+        let mut record = TimedRecord { record, deliver_at, expire_at }
             .schema_id(schema_id)
             .delay(self.arguments.deliver_after)
             .expire_after(self.arguments.expire_after);
+        record.queue.clone_from(&self.arguments.queue);
         let sent = target.send(&self.arguments.topic, self.partition, record).await;
         self.progress.count(bytes);
         let origin = Origin { number: self.progress.records, line: self.records.line() };

@@ -58,7 +58,7 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Queue statistics", &crate::queue::stats::STATS, &["queue stats"]),
     ("Canary statistics", &crate::queue::canary::SIDE, &["queue canary"]),
     ("Queue policy", &crate::queue::policy::POLICY, &["queue describe", "queue create", "queue update"]),
-    ("Job", &crate::queue::jobs::JOB, &["queue jobs", "queue job"]),
+    ("Job", &crate::queue::jobs::JOB, &["queue jobs", "queue job", "queue wait"]),
     ("Retried job", &crate::queue::jobs::RETRIED, &["queue retry"]),
     ("Queue purge result", &crate::queue::lifecycle::PURGED, &["queue purge"]),
     ("Queue deletion result", &crate::queue::lifecycle::DELETED, &["queue delete"]),

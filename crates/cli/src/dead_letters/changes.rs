@@ -37,13 +37,12 @@ pub struct WhichArgs {
     dry_run: bool,
 }
 
-/// The selected dead letters.
+/// The selected dead letters of one topic.
 struct Which {
     of: Queue,
     /// If there are none, the filter applies.
     stored_offsets: Vec<Offset>,
     filter: String,
-    dry_run: bool,
 }
 
 /// `flotilla dead-letter replay`.
@@ -84,14 +83,15 @@ pub(crate) const PROGRESS: Shape = Shape {
 };
 
 impl WhichArgs {
-    async fn connect(&self, session: &Session) -> Result<(Admin, Which), Failed> {
+    async fn connect(&self, session: &Session) -> Result<(Admin, Vec<Which>), Failed> {
         let (selection, filter) = (Selection::new(&self.queue, &self.stored_offsets)?, self.filter.to_wire());
         if selection.count() > 0 && !filter.is_empty() {
             return Err(Failed::Usage("an address cannot be used with a filter".to_owned()));
         }
         let admin = session.client().await?.admin();
-        let (of, stored_offsets) = selection.resolve(&admin).await?;
-        Ok((admin, Which { of, stored_offsets, filter, dry_run: self.dry_run }))
+        let which = |(of, stored_offsets)| Which { of, stored_offsets, filter: filter.clone() };
+        let all = selection.resolve(&admin).await?.into_iter().map(which).collect();
+        Ok((admin, all))
     }
 }
 
@@ -127,12 +127,12 @@ impl Which {
     }
 
     /// Fails if only some of the specified offsets are dead letters.
-    fn check_complete(&self, progress: Progress) -> Result<(), Failed> {
+    fn check_complete(&self, matched: u64) -> Result<(), Failed> {
         let specified = self.stored_offsets.iter().collect::<BTreeSet<_>>().len() as u64;
-        if progress.matched >= specified {
+        if matched >= specified {
             return Ok(());
         }
-        let (Queue { topic, group }, matched) = (&self.of, progress.matched);
+        let Queue { topic, group, .. } = &self.of;
         Err(Failed::NotFound(format!(
             "group {group} has only {matched} of the {specified} specified dead letters for topic {topic}"
         )))
@@ -143,7 +143,7 @@ impl Which {
         if progress.matched > 0 {
             return Ok(());
         }
-        let Queue { topic, group } = &self.of;
+        let Queue { topic, group, .. } = &self.of;
         admin.queue_group(group).await?;
         if self.stored_offsets.is_empty() {
             return Ok(());
@@ -157,52 +157,67 @@ impl Which {
 /// Sends dead letters again.
 pub(super) async fn replay(session: &Session, arguments: &ReplayArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&PROGRESS)?;
-    let (admin, which) = arguments.which.connect(session).await?;
+    let (admin, all) = arguments.which.connect(session).await?;
     let to = if arguments.republish { ReplayTo::Topic } else { ReplayTo::Group };
-    let rate = arguments.rate;
-    let (group, topic) = (&which.of.group, &which.of.topic);
-    let mut run =
-        admin.replay_dead_letters_at(group, topic, &which.chosen(), to, rate, which.dry_run).await?;
+    let (rate, dry_run) = (arguments.rate, arguments.which.dry_run);
     let mut reporter = Reporter::new(session, tells_more(session, printer.format), "replayed")?;
-    reporter.follow(&mut run).await?;
+    let (mut counts, mut failures) = (Vec::new(), Vec::new());
+    for which in &all {
+        let (Queue { group, topic, .. }, chosen, earlier) =
+            (&which.of, which.chosen(), reporter.total.matched);
+        let mut run =
+            reporter.step(admin.replay_dead_letters_at(group, topic, &chosen, to, rate, dry_run)).await?;
+        reporter.follow(&mut run).await?;
+        failures.extend_from_slice(run.failures());
+        counts.push(reporter.total.matched - earlier);
+    }
     let progress = reporter.total;
-    which.check_matched(&admin, progress).await?;
+    all[0].check_matched(&admin, progress).await?;
     printer.one(row(progress))?;
     let hint = "use --republish to append the copies stored in the dead letters to the topic";
-    verdict(progress, "replayed", run.failures())
+    verdict(progress, "replayed", &failures)
         .map_err(|failed| if arguments.republish { failed } else { failed.hinted(hint.to_owned()) })?;
-    which.check_complete(progress)
+    all.iter().zip(counts).try_for_each(|(which, matched)| which.check_complete(matched))
 }
 
 /// Deletes dead letters.
 pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&PROGRESS)?;
-    let (admin, which) = arguments.which.connect(session).await?;
-    let (group, topic, chosen) = (&which.of.group, &which.of.topic, which.chosen());
-    let mut progress = admin.purge_dead_letters(group, topic, &chosen, true).await?.finish().await?;
-    which.check_matched(&admin, progress).await?;
-    if !which.dry_run && progress.matched > 0 {
-        let selections = if arguments.yes {
-            vec![chosen]
-        } else {
-            confirm_purge(&admin, &which, progress.matched).await?
-        };
+    let (admin, all) = arguments.which.connect(session).await?;
+    let (mut counts, mut confirmed) = (Vec::new(), Vec::new());
+    // Nothing is deleted before the prompts of all topics.
+    for (index, which) in all.iter().enumerate() {
+        let (Queue { group, topic, .. }, chosen) = (&which.of, which.chosen());
+        let matched = admin.purge_dead_letters(group, topic, &chosen, true).await?.finish().await?.matched;
+        counts.push(matched);
+        if !arguments.which.dry_run && matched > 0 {
+            let selections =
+                if arguments.yes { vec![chosen] } else { confirm_purge(&admin, which, matched).await? };
+            confirmed.push((index, selections));
+        }
+    }
+    let mut progress = Progress { matched: counts.iter().sum(), done: 0, failed: 0 };
+    all[0].check_matched(&admin, progress).await?;
+    if !confirmed.is_empty() {
         let mut reporter = Reporter::new(session, tells_more(session, printer.format), "deleted")?;
-        for chosen in &selections {
-            let start = admin.purge_dead_letters(group, topic, chosen, false);
-            let mut run = reporter.step(start).await?;
-            reporter.follow(&mut run).await?;
+        for (index, selections) in confirmed {
+            let (Queue { group, topic, .. }, earlier) = (&all[index].of, reporter.total.matched);
+            for chosen in &selections {
+                let mut run = reporter.step(admin.purge_dead_letters(group, topic, chosen, false)).await?;
+                reporter.follow(&mut run).await?;
+            }
+            counts[index] = reporter.total.matched - earlier;
         }
         progress = reporter.total;
     }
     printer.one(row(progress))?;
     verdict(progress, "deleted", &[])?;
-    which.check_complete(progress)
+    all.iter().zip(counts).try_for_each(|(which, matched)| which.check_complete(matched))
 }
 
 /// Prompts, and returns the counted dead letters by offset, because a filter can match others by then.
 async fn confirm_purge(admin: &Admin, which: &Which, matched: u64) -> Result<Vec<Chosen>, Failed> {
-    let Queue { topic, group } = &which.of;
+    let Queue { topic, group, .. } = &which.of;
     let prompt = |count: u64| {
         let letters = counted(count, "dead letter");
         confirm(&format!("permanently delete {letters} of group {group} and topic {topic}"), false)

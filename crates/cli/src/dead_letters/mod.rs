@@ -196,14 +196,19 @@ async fn list(session: &Session, arguments: ListArguments) -> Result<(), Failed>
     let limit = if writer.is_some() { num.unwrap_or(usize::MAX) } else { printer.limit(num, TERMINAL_ROWS) };
     let target = queue.target(&[])?;
     let admin = session.client().await?.admin();
-    let Queue { group, topic } = target.resolve(&admin).await?;
-    let jobs = target.positions.iter().map(|(partition, offset)| format!("job={partition}@{offset} "));
-    let filter: String = jobs.chain([filter.to_wire()]).collect();
-    let (letters, total) = admin.describe_dead_letters(&group, &topic, filter.trim_end(), limit).await?;
+    let (mut letters, mut total) = (Vec::new(), 0);
+    for Queue { group, topic, positions } in target.resolve(&admin).await? {
+        let jobs = positions.iter().map(|(partition, offset)| format!("job={partition}@{offset} "));
+        let filter: String = jobs.chain([filter.to_wire()]).collect();
+        let left = limit.saturating_sub(letters.len());
+        let (found, count) = admin.describe_dead_letters(&group, &topic, filter.trim_end(), left).await?;
+        letters.extend(found);
+        total += count;
+    }
     let shown = letters.len();
     if total == 0 {
         // The group may be misspelt.
-        admin.queue_group(&group).await?;
+        admin.queue_group(&target.group).await?;
     }
     let decoder = Decoder::new(decoding);
     match writer {
@@ -240,7 +245,7 @@ async fn show(session: &Session, arguments: ShowArguments) -> Result<(), Failed>
         return Err(Failed::Usage(message.to_owned()));
     }
     let admin = session.client().await?.admin();
-    let (Queue { group, topic }, offsets) = selection.resolve(&admin).await?;
+    let (Queue { group, topic, .. }, offsets) = selection.resolve(&admin).await?.remove(0);
     let latest = offsets.into_iter().max().expect("one dead letter is selected");
     let details = admin.describe_dead_letter(&group, &topic, latest).await?;
     printer.details(decoded_row(&admin, &Decoder::new(decoding), &details).await?, "stack")

@@ -42,23 +42,44 @@ impl Selection {
 
     /// The number of named dead letters.
     pub(super) fn count(&self) -> usize {
-        self.stored.len() + self.target.positions.len()
+        self.stored.len() + self.target.addresses.len()
     }
 
-    /// Returns the stored offsets. Fails if a job has no dead letter.
-    pub(super) async fn resolve(mut self, admin: &Admin) -> Result<(Queue, Vec<Offset>), Failed> {
-        let queue = self.target.resolve(admin).await?;
-        let Queue { group, topic } = &queue;
-        for &(partition, offset) in &self.target.positions {
-            let found = admin.dead_letter_offsets(group, topic, &format!("job={partition}@{offset}")).await?;
-            if found.is_empty() {
-                admin.queue_group(group).await?;
-                let address = address_of(topic, partition, offset);
-                let failed = Failed::NotFound(format!("group {group} has no dead letter of job {address}"));
-                return Err(failed.hinted("`flotilla queue job` shows the state of a job".to_owned()));
-            }
-            self.stored.extend(found);
+    /// Returns the queue in each topic, with the stored offsets of the named dead letters. Fails if a job has none.
+    pub(super) async fn resolve(self, admin: &Admin) -> Result<Vec<(Queue, Vec<Offset>)>, Failed> {
+        let has_only_offsets = self.target.addresses.is_empty() && !self.stored.is_empty();
+        let queues = if has_only_offsets { Vec::new() } else { self.target.resolve(admin).await? };
+        let mut selected = Vec::new();
+        for queue in queues {
+            let offsets = stored_offsets(admin, &queue).await?;
+            selected.push((queue, offsets));
         }
-        Ok((queue, self.stored))
+        if !self.stored.is_empty() {
+            let topic = self.target.default_topic(admin).await?;
+            match selected.iter().position(|(queue, _)| queue.topic == topic) {
+                Some(index) => selected[index].1.extend(self.stored),
+                None => selected
+                    .push((Queue { group: self.target.group, topic, positions: Vec::new() }, self.stored)),
+            }
+        }
+        Ok(selected)
     }
+}
+
+async fn stored_offsets(
+    admin: &Admin,
+    Queue { group, topic, positions }: &Queue,
+) -> Result<Vec<Offset>, Failed> {
+    let mut stored = Vec::new();
+    for &(partition, offset) in positions {
+        let found = admin.dead_letter_offsets(group, topic, &format!("job={partition}@{offset}")).await?;
+        if found.is_empty() {
+            admin.queue_group(group).await?;
+            let address = address_of(topic, partition, offset);
+            let failed = Failed::NotFound(format!("group {group} has no dead letter of job {address}"));
+            return Err(failed.hinted("`flotilla queue job` shows the state of a job".to_owned()));
+        }
+        stored.extend(found);
+    }
+    Ok(stored)
 }

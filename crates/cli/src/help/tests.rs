@@ -31,6 +31,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("queue create", "orders -g billing"),
     ("queue list", ""),
     ("queue send", "emails"),
+    ("queue wait", "emails/0@3"),
     ("queue receive", "orders -g billing"),
     ("queue stats", "-g billing"),
     ("queue canary", "-g billing"),

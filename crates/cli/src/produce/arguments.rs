@@ -101,14 +101,14 @@ pub struct Arguments {
     pub(super) print_deliveries: bool,
     /// Set by `flotilla queue send`
     #[arg(skip)]
-    pub(super) are_jobs: bool,
+    pub(super) queue: Option<String>,
     #[command(flatten)]
     pub output: OutputArgument,
     #[command(flatten)]
     pub(super) encoding: EncodeOptions,
 }
 
-fn routing_key(text: &str) -> Result<String, String> {
+pub(crate) fn routing_key(text: &str) -> Result<String, String> {
     if text.is_empty() || text.split('.').any(|word| matches!(word, "*" | "#")) {
         return Err(
             "expected words such as eu.order.paid; wildcards belong in a consumer's --route".to_owned()

@@ -1,6 +1,6 @@
 //! `flotilla queue cancel`: prevents future deliveries of jobs.
 
-use super::selection::{ChangeArgs, SelectorArgs, no_match};
+use super::selection::{ChangeArgs, SelectorArgs};
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
@@ -42,15 +42,22 @@ pub(crate) const CANCELLED: Shape = Shape {
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
     let Arguments { change: change @ ChangeArgs { dry_run, .. }, .. } = arguments;
     let printer = arguments.output.printer(&CANCELLED)?;
-    let (target, selector) = arguments.selector.required_selection()?;
+    let selection = arguments.selector.required_selection()?;
     let admin = session.client().await?.admin();
-    let queue = target.resolve(&admin).await?;
     let mut progress = session.progress(if *dry_run { "matched" } else { "cancelled" });
-    let total = admin
-        .cancel_records_with(&queue.group, &queue.topic, &selector, change.options(), |total| {
-            progress.tick_with(total.cancelled);
-        })
-        .await?;
+    let mut total = Cancelled::default();
+    for (topic, selector) in selection.resolve(&admin).await? {
+        let selector = selector.expect("the selection is required");
+        let on_progress = |part: Cancelled| progress.tick_with(total.cancelled + part.cancelled);
+        let part = admin
+            .cancel_records_with(selection.group(), &topic, &selector, change.options(), on_progress)
+            .await?;
+        total.cancelled += part.cancelled;
+        total.leased += part.leased;
+        total.pending_commit += part.pending_commit;
+        total.archiving += part.archiving;
+        total.covers_leased = part.covers_leased;
+    }
     let Cancelled { cancelled, leased, pending_commit, replayed, archiving, .. } = total;
     printer.one(json!({
         "cancelled": cancelled,
@@ -61,7 +68,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         "covers_leased": total.covers_leased,
     }))?;
     if cancelled + leased + pending_commit + archiving == 0 {
-        return Err(no_match(&queue, "cancelled"));
+        return Err(selection.no_match("cancelled"));
     }
     warn_all(warnings(total, *dry_run));
     Ok(())

@@ -1,6 +1,6 @@
 //! `flotilla queue jobs`, `job` and `retry`: records with their state in a queue group.
 
-use super::name::{Queue, QueueArgs, Target, address_of};
+use super::name::{QueueArgs, Target, address_of};
 use super::selection::SelectorArgs;
 use crate::args::OutputArgument;
 use crate::exit::Failed;
@@ -9,7 +9,7 @@ use crate::session::Session;
 use crate::warnings::warn;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use flotilla_client::queue::admin::{Job, JobQuery, JobState};
+use flotilla_client::queue::admin::{Job, JobAddress, JobQuery, JobState};
 use flotilla_input::position::{Address, address};
 use flotilla_types::plural::counted;
 use serde_json::{Value, json};
@@ -125,17 +125,25 @@ fn state() -> impl TypedValueParser<Value = JobState> {
 pub(super) async fn list(session: &Session, arguments: &ListArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&JOB)?;
     let limit = printer.limit(arguments.num.map(|num| num as usize), TERMINAL_ROWS);
+    let selection = arguments.selector.selection()?;
     let mut query = JobQuery::default();
-    let (target, selector) = arguments.selector.selection()?;
-    query.selector = selector;
     query.states.clone_from(&arguments.states);
     let admin = session.client().await?.admin();
-    let Queue { group, topic } = target.resolve(&admin).await?;
-    let mut page = admin.list_jobs(&group, &topic, &query, limit).await?;
-    page.jobs.sort_by_key(|job| (job.partition, job.offset));
-    printer.list(page.jobs.iter().map(row).collect())?;
+    let (mut jobs, mut is_cut) = (Vec::new(), false);
+    for (topic, selector) in selection.resolve(&admin).await? {
+        if jobs.len() >= limit {
+            is_cut = true;
+            break;
+        }
+        query.selector = selector;
+        let mut page = admin.list_jobs(selection.group(), &topic, &query, limit - jobs.len()).await?;
+        page.jobs.sort_by_key(|job| (job.partition, job.offset));
+        is_cut |= page.next_page_token.is_some();
+        jobs.extend(page.jobs);
+    }
+    printer.list(jobs.iter().map(row).collect())?;
     let is_verbose = session.shows_progress() && !printer.format.is_json();
-    if page.next_page_token.is_some() && (is_verbose || arguments.num.is_none()) {
+    if is_cut && (is_verbose || arguments.num.is_none()) {
         eprintln!("stopped after {}; increase --num to search for more", counted(limit, "job"));
     }
     Ok(())
@@ -144,12 +152,12 @@ pub(super) async fn list(session: &Session, arguments: &ListArguments) -> Result
 pub(super) async fn get(session: &Session, arguments: &GetArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&JOB)?;
     let target = addressed(&arguments.queue, arguments.address.as_slice())?;
-    let [(partition, offset)] = target.positions[..] else {
+    if target.addresses.len() > 1 {
         return Err(Failed::Usage("specify one address; `flotilla queue jobs` accepts several".to_owned()));
-    };
+    }
     let admin = session.client().await?.admin();
-    let Queue { group, topic } = target.resolve(&admin).await?;
-    let job = admin.get_job(&group, &topic, partition, offset).await?;
+    let JobAddress { topic, partition, offset } = target.jobs(&admin).await?.remove(0);
+    let job = admin.get_job(&target.group, &topic, partition, offset).await?;
     printer.details(row(&job), "stack")?;
     if job.state == JobState::Unknown {
         return Err(Failed::NotFound(format!(
@@ -164,11 +172,13 @@ pub(super) async fn retry(session: &Session, arguments: &RetryArguments) -> Resu
     let printer = arguments.output.printer(&RETRIED)?;
     let target = addressed(&arguments.queue, &arguments.addresses)?;
     let admin = session.client().await?.admin();
-    let Queue { group, topic } = target.resolve(&admin).await?;
     let (mut rows, mut first_error, mut seen) = (Vec::new(), None, BTreeSet::new());
-    for &(partition, offset) in target.positions.iter().filter(|position| seen.insert(**position)) {
+    for JobAddress { topic, partition, offset } in target.jobs(&admin).await? {
         let address = address_of(&topic, partition, offset);
-        match admin.retry_job(&group, &topic, partition, offset).await {
+        if !seen.insert(address.clone()) {
+            continue;
+        }
+        match admin.retry_job(&target.group, &topic, partition, offset).await {
             Ok(state) => rows.push(json!({ "address": address, "previous_state": state.name() })),
             Err(error) if first_error.is_some() => warn(&format!("{address}: {error}")),
             Err(error) => first_error = Some(error),
@@ -182,16 +192,15 @@ pub(super) async fn retry(session: &Session, arguments: &RetryArguments) -> Resu
 
 fn addressed(queue: &QueueArgs, addresses: &[Address]) -> Result<Target, Failed> {
     let target = queue.target(addresses)?;
-    if target.positions.is_empty() {
-        let failed = Failed::Usage("no job is specified; add its address, such as emails/0@3".to_owned());
-        return Err(
-            failed.hinted("`flotilla queue jobs NAME` lists the jobs with their addresses".to_owned())
-        );
-    }
-    Ok(target)
+    if target.addresses.is_empty() { Err(no_address()) } else { Ok(target) }
 }
 
-fn row(job: &Job) -> Value {
+pub(super) fn no_address() -> Failed {
+    Failed::Usage("no job is specified; add its address, such as emails/0@3".to_owned())
+        .hinted("`flotilla queue jobs NAME` lists the jobs with their addresses".to_owned())
+}
+
+pub(super) fn row(job: &Job) -> Value {
     json!({
         "topic": job.topic,
         "partition": job.partition,

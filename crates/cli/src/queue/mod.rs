@@ -17,7 +17,9 @@ pub(crate) mod rollout;
 mod selection;
 mod send;
 pub(crate) mod settings;
+pub(crate) mod start;
 pub(crate) mod stats;
+mod wait;
 mod worker;
 
 use crate::exit::Failed;
@@ -25,13 +27,14 @@ use crate::session::Session;
 use clap::Subcommand;
 
 pub(crate) const EXAMPLES: &str =
-    "A queue is a topic with a queue group of the same name, so one name is enough. For \
-a group with another name, specify the topic and -g GROUP.
+    "A queue is a queue group with the topics that it reads, by default one of the same \
+name. Its name is enough for every command. TOPIC -g QUEUE selects one of its topics.
 
 Examples:
   flotilla queue create emails --partitions 1 --max-attempts 3
   flotilla queue send emails hello
   flotilla queue receive emails --exec ./send
+  flotilla queue create orders -g billing --route order.placed --start end
   flotilla queue list
   flotilla queue retry emails emails/0@0";
 
@@ -40,15 +43,18 @@ Examples:
 pub enum Command {
     /// Create a queue: a topic, and a queue group of the same name
     ///
-    /// An existing topic is kept. With topics and --group, only the group is created, which is optional: the first worker
-    /// creates its group with the default policy.
+    /// An existing topic is kept. With topics and --group, only the group is created. The queue receives the records that
+    /// its topics already have, unless you pass --start.
     Create(policy::CreateArguments),
     /// List queues with their state, depth, rates, workers and last error
     List(list::Arguments),
     /// Send jobs to a queue, and print their addresses
     ///
-    /// The jobs are records of the queue's topic, so every group that reads this topic receives them.
+    /// The jobs are records of the queue's topic, so every group that reads this topic receives them. A job that
+    /// the queue's filter would skip is refused.
     Send(send::Arguments),
+    /// Wait until jobs have ended, and show their final states and errors
+    Wait(wait::Arguments),
     /// Receive records as a worker: preview, acknowledge, reject or run a command for each
     Receive(receive::Arguments),
     /// Show the number of unsettled records by state, and the age of the oldest
@@ -102,6 +108,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Receive(arguments) => receive::run(session, arguments).await,
         Command::List(arguments) => list::run(session, &arguments).await,
         Command::Send(arguments) => send::run(session, arguments).await,
+        Command::Wait(arguments) => wait::run(session, &arguments).await,
         Command::Retry(arguments) => jobs::retry(session, &arguments).await,
         Command::Pause(arguments) => lifecycle::pause(session, &arguments).await,
         Command::Resume(arguments) => lifecycle::resume(session, &arguments).await,

@@ -1,17 +1,18 @@
-//! Resolves the name of a queue to its group and topic.
+//! The arguments that name a queue and its jobs. The node resolves a queue's name to its topics.
 //!
-//! | Arguments | Group | Topic |
+//! | Arguments | Group | Topics |
 //! | --- | --- | --- |
 //! | `TOPIC -g GROUP` | `GROUP` | `TOPIC` |
-//! | `NAME`, or `-g NAME` | `NAME` | that of an address, or else the group's only topic, or else `NAME` |
+//! | `NAME`, or `-g NAME` | `NAME` | those of the addresses, or else all that the queue reads |
 //! | `TOPIC/0@3` | `-g`, or else `TOPIC` | `TOPIC` |
 
-use crate::confirm::visible;
 use crate::exit::Failed;
 use clap::Args;
 use flotilla_client::Admin;
+use flotilla_client::queue::admin::JobAddress;
 use flotilla_input::position::{Address, address};
-use flotilla_types::{Offset, PartitionId, Reason};
+use flotilla_types::{Offset, PartitionId};
+use std::collections::BTreeMap;
 
 /// The name of a queue, for a command that concerns all its topics.
 #[derive(Debug, Args)]
@@ -30,11 +31,11 @@ impl GroupArgs {
     }
 }
 
-/// The name of a queue, for a command that concerns one topic.
+/// The name of a queue, for a command that can be limited to one topic.
 #[derive(Debug, Args)]
 pub(crate) struct QueueArgs {
     /// Queue name, or with --group the topic of the jobs
-    #[arg(value_name = "NAME", required_unless_present = "group", add = crate::completion::topics())]
+    #[arg(value_name = "NAME", required_unless_present = "group", add = crate::completion::queues_and_topics())]
     pub(crate) topic: Option<String>,
     /// Queue group id [default: NAME]
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
@@ -44,9 +45,10 @@ pub(crate) struct QueueArgs {
 /// What the command line specifies.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Target {
-    group: String,
+    pub(crate) group: String,
+    /// The only topic that the arguments name.
     topic: Option<String>,
-    pub(crate) positions: Vec<(PartitionId, Offset)>,
+    pub(crate) addresses: Vec<Address>,
 }
 
 /// A queue group in one of its topics.
@@ -54,6 +56,8 @@ pub(crate) struct Target {
 pub(crate) struct Queue {
     pub(crate) group: String,
     pub(crate) topic: String,
+    /// The addressed jobs in that topic.
+    pub(crate) positions: Vec<(PartitionId, Offset)>,
 }
 
 impl QueueArgs {
@@ -63,51 +67,66 @@ impl QueueArgs {
         // A group id may look like a short address, but a topic name cannot.
         let first = first.filter(|first| first.topic.is_some() || self.group.is_some());
         let name = self.topic.as_deref().filter(|_| first.is_none());
-        let addresses = || first.iter().chain(addresses);
-        let named = addresses().filter_map(|address| Some(address.topic.as_ref()?.as_str()));
-        let mut topics = name.filter(|_| self.group.is_some()).into_iter().chain(named);
-        let topic = topics.next();
-        if let Some((one, other)) = topic.zip(topics.find(|other| Some(*other) != topic)) {
+        let addresses: Vec<Address> = first.iter().chain(addresses).cloned().collect();
+        let (group, limit) = match self.group.as_deref() {
+            Some(group) => (Some(group), name),
+            None => (name, None),
+        };
+        let named = || addresses.iter().filter_map(|address| Some(address.topic.as_ref()?.as_str()));
+        let topic = limit.or(named().next());
+        let other = named().find(|other| Some(*other) != topic);
+        if let Some((one, other)) = topic.zip(other).filter(|_| limit.is_some() || group.is_none()) {
             return Err(Failed::Usage(format!(
-                "the arguments name the topics {one} and {other}; run the command once for each topic"
+                "the arguments name the topics {one} and {other}; specify only the queue's name before the addresses"
             )));
         }
-        let group = self.group.as_deref().or(name).or(topic).expect("clap requires a name or a group");
         Ok(Target {
-            group: group.to_owned(),
-            topic: topic.map(str::to_owned),
-            positions: addresses().map(|address| address.position).collect(),
+            group: group.or(topic).expect("clap requires a name or a group").to_owned(),
+            topic: topic.filter(|_| other.is_none()).map(str::to_owned),
+            addresses,
         })
     }
 }
 
 impl Target {
-    pub(crate) async fn resolve(&self, admin: &Admin) -> Result<Queue, Failed> {
-        let group = self.group.clone();
-        let topic = match &self.topic {
-            Some(topic) => topic.clone(),
-            None => match admin.queue_group(&group).await {
-                // The command may be permitted without the lookup.
-                Err(error) if error.reason() == Some(Reason::PermissionDenied) => group.clone(),
-                found => only_topic(&group, &found?.topics, "specify one, followed by -g and the group")?,
-            },
+    /// The queue in each topic that the command concerns. There is at least one.
+    pub(crate) async fn resolve(&self, admin: &Admin) -> Result<Vec<Queue>, Failed> {
+        let mut topics: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        for JobAddress { topic, partition, offset } in self.jobs(admin).await? {
+            topics.entry(topic).or_default().push((partition, offset));
+        }
+        if topics.is_empty() {
+            let all = match &self.topic {
+                Some(topic) => vec![topic.clone()],
+                None => admin.resolve_queue(&self.group).await?.topics,
+            };
+            topics.extend(all.into_iter().map(|topic| (topic, Vec::new())));
+        }
+        let queue = |(topic, positions)| Queue { group: self.group.clone(), topic, positions };
+        Ok(topics.into_iter().map(queue).collect())
+    }
+
+    /// The complete addresses, in the order of the arguments.
+    pub(crate) async fn jobs(&self, admin: &Admin) -> Result<Vec<JobAddress>, Failed> {
+        let has_short = self.addresses.iter().any(|address| address.topic.is_none());
+        let default = if has_short { self.default_topic(admin).await? } else { String::new() };
+        let complete = |address: &Address| JobAddress {
+            topic: address.topic.as_ref().map_or(default.as_str(), |topic| topic.as_str()).to_owned(),
+            partition: address.position.0,
+            offset: address.position.1,
         };
-        Ok(Queue { group, topic })
+        Ok(self.addresses.iter().map(complete).collect())
     }
-}
 
-/// The topic with the queue's name, or else its only topic.
-pub(super) fn only_topic(name: &str, topics: &[String], remedy: &str) -> Result<String, Failed> {
-    match topics {
-        [only] => Ok(only.clone()),
-        _ if topics.is_empty() || topics.iter().any(|topic| topic == name) => Ok(name.to_owned()),
-        _ => Err(Failed::Usage(format!("queue {name} has the topics {}; {remedy}", topics.join(", ")))),
+    /// The topic of a position that names none.
+    pub(crate) async fn default_topic(&self, admin: &Admin) -> Result<String, Failed> {
+        if let Some(topic) = &self.topic {
+            return Ok(topic.clone());
+        }
+        let hint = "use addresses such as emails/0@3, or specify TOPIC -g QUEUE";
+        let resolved = admin.resolve_queue(&self.group).await?;
+        Ok(resolved.default_topic().map_err(|error| Failed::from(error).hinted(hint.to_owned()))?.to_owned())
     }
-}
-
-/// The topics of a queue, or `None` if its group does not exist or is hidden from the caller.
-pub(super) async fn topics_of(admin: &Admin, name: &str) -> Result<Option<Vec<String>>, Failed> {
-    Ok(visible(admin.queue_group(name).await)?.map(|group| group.topics).filter(|topics| !topics.is_empty()))
 }
 
 /// The group of a command that takes a list of topics. Without `-g`, the list is the queue's name, and is emptied.
@@ -145,26 +164,20 @@ mod tests {
             ("0:3", "billing", "", "billing - 1"),
             ("0:3", "", "", "0:3 - 0"),
             ("orders", "billing", "other/0@3", "the topics orders and other"),
-            ("emails", "", "a/0@3 b/0@3", "the topics a and b"),
+            ("emails", "", "a/0@3 b/0@3", "emails - 2"),
+            ("a/0@3", "emails", "b/0@3", "emails - 2"),
+            ("a/0@3", "", "b/0@3", "the topics a and b"),
         ] {
             let specified = |text: &str| (!text.is_empty()).then(|| text.to_owned());
             let addresses: Vec<_> = addresses.split_whitespace().map(|text| address(text).unwrap()).collect();
             let found =
                 match (QueueArgs { topic: specified(name), group: specified(group) }).target(&addresses) {
-                    Ok(Target { group, topic, positions }) => {
-                        format!("{group} {} {}", topic.as_deref().unwrap_or("-"), positions.len())
+                    Ok(Target { group, topic, addresses }) => {
+                        format!("{group} {} {}", topic.as_deref().unwrap_or("-"), addresses.len())
                     }
                     Err(failed) => failed.to_string(),
                 };
             assert!(found.contains(expected), "{name} -g {group}: {found}");
-        }
-    }
-
-    #[test]
-    fn a_queue_with_several_topics_needs_one_with_its_name() {
-        for (topics, expected) in [("a", Some("a")), ("a q", Some("q")), ("", Some("q")), ("a b", None)] {
-            let topics: Vec<String> = topics.split_whitespace().map(str::to_owned).collect();
-            assert_eq!(only_topic("q", &topics, "").ok().as_deref(), expected, "{topics:?}");
         }
     }
 }

@@ -4,6 +4,7 @@ use super::fields::{Field, backoff, lease, multiplier, share};
 use super::name::{GroupArgs, take_group};
 use super::notes;
 use super::settings::{self, SettingArgs, flag_name};
+use super::start::{self, StartArgs};
 use crate::args::{OutputArgument, partition_count, replication_factor};
 use crate::confirm::{ChangeArgs, visible};
 use crate::exit::Failed;
@@ -13,7 +14,7 @@ use crate::warnings;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use flotilla_client::NewTopic;
-use flotilla_client::admin::Change;
+use flotilla_client::admin::{Change, Changed, Count};
 use flotilla_client::queue::admin::{QueueGroup, QueuePolicy, QueueSettings, Share};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Reason, duration as durations, limits};
@@ -39,6 +40,8 @@ Examples:
   flotilla queue create emails --partitions 1 --max-attempts 3
   # Add a group to an existing topic
   flotilla queue create orders -g billing --max-attempts 10 --backoff-max 1h --order key
+  # Deliver only the records that arrive from now on
+  flotilla queue create orders -g mail --start end
   # Deliver only records whose routing key starts with eu
   flotilla queue create orders -g billing-eu --route 'eu.#'
   # Deliver urgent records first, and share the workers between tenants
@@ -56,6 +59,8 @@ pub struct CreateArguments {
     /// Number of replicas per partition of the queue's new topic [default: the cluster's default]
     #[arg(short = 'r', long, value_parser = replication_factor(), value_name = "COUNT")]
     replication_factor: Option<u32>,
+    #[command(flatten)]
+    start: StartArgs,
     #[command(flatten)]
     policy: PolicyArgs,
     #[command(flatten)]
@@ -77,11 +82,13 @@ pub struct CreateArguments {
   flotilla queue update payments -g billing")]
 pub struct UpdateArguments {
     /// Queue name, or with --group the topics to add to the group
-    #[arg(value_name = "NAME", required_unless_present = "group", add = crate::completion::topics())]
+    #[arg(value_name = "NAME", required_unless_present = "group", add = crate::completion::queues_and_topics())]
     topics: Vec<String>,
     /// Queue group id. Its workers keep their leased records [default: NAME]
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
     group: Option<String>,
+    #[command(flatten)]
+    start: StartArgs,
     #[command(flatten)]
     policy: PolicyArgs,
     #[command(flatten)]
@@ -171,6 +178,10 @@ pub(crate) const POLICY: Shape = Shape {
             "approximate total backoff between the first and the last attempt of a failing job",
         ),
         Column::wide("settings", "value or default of every setting that --set accepts, as text"),
+        Column::wide(
+            "existing_records",
+            "number of stored records that the queue receives from the topics that the command has added, or an upper bound",
+        ),
     ],
 };
 
@@ -211,7 +222,7 @@ pub(super) async fn describe(session: &Session, arguments: &DescribeArguments) -
     let admin = session.client().await?.admin();
     let (group, settings) = admin.queue_group_with_settings(arguments.queue.group()).await?;
     warnings::of_queue_group(&admin, &group.group_id).await;
-    printer.one(row(&group, &settings))?;
+    printer.one(row(&group, &settings, None))?;
     let protection = notes::missing_protection(&group, &settings, &[]);
     print_notes(session, printer, [notes::attempts(&group.policy, &settings), protection]);
     Ok(())
@@ -239,9 +250,10 @@ pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Re
         policy: policy.clone(),
         settings,
         topic,
+        start: arguments.start.parse(session.clock.wall())?,
     };
     let admin = session.client().await?.admin();
-    let ((created, settings), effects) = match options.apply(&admin, &change).await {
+    let Changed { queue, effects, existing_records, .. } = match options.apply(&admin, &change).await {
         Err(Failed::Cluster(error)) if error.reason() == Some(Reason::AlreadyExists) => {
             let (existing, settings) = admin.queue_group_with_settings(group).await?;
             match notes::missing_protection(&existing, &settings, arguments.settings.assignments()) {
@@ -252,20 +264,25 @@ pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Re
             topics.extend(topics.is_empty().then(|| group.clone()));
             let requested = arguments.settings.requested()?;
             warnings::warn_all(notes::ignored(&existing, &settings, (&topics, &policy, &requested)));
-            ((existing, settings), Vec::new())
+            let mut unchanged = Changed::default();
+            unchanged.queue = Some((existing, settings));
+            unchanged
         }
-        result => {
-            result.and_then(|changed| Ok((changed.queue.ok_or_else(Failed::no_result)?, changed.effects)))?
-        }
+        result => result?,
     };
+    let (created, settings) = queue.ok_or_else(Failed::no_result)?;
     if has_counts && let Some(topic) = visible(admin.topic(group).await)? {
         warnings::of_topic_counts(&topic, partitions, replication_factor);
     }
     if !options.dry_run {
         warnings::of_queue_group(&admin, group).await;
     }
-    printer.changed(row(&created, &settings), &effects)?;
-    print_notes(session, printer, [notes::attempts(&created.policy, &settings)]);
+    printer.changed(row(&created, &settings, existing_records), &effects)?;
+    print_notes(
+        session,
+        printer,
+        [existing_records.map(start::note), notes::attempts(&created.policy, &settings)],
+    );
     Ok(())
 }
 
@@ -276,6 +293,13 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     let group = &take_group(&mut topics, arguments.group.as_deref())?;
     let (policy, settings) = (arguments.policy.specified(), arguments.settings.changes(unset)?);
     let sets_policy = policy != QueuePolicy::default();
+    if arguments.start.start.is_some() && topics.is_empty() {
+        return Err(Failed::Usage(
+            "--start requires a topic to add; `flotilla group seek` moves a queue within its topics"
+                .to_owned(),
+        ));
+    }
+    let start = arguments.start.parse(session.clock.wall())?;
     if !sets_policy && settings.is_empty() && unset.is_empty() && topics.is_empty() {
         return Err(Failed::Usage(
             "nothing to update: specify a setting, --unset or a topic to add".to_owned(),
@@ -286,7 +310,7 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
         arguments.settings.flags().map(|setting| flag_name(setting.name())).chain(specified).collect();
     let reset = Field::all().filter(|field| unset.contains(&field.flag())).map(Field::path).collect();
     let admin = session.client().await?.admin();
-    let change = Change::UpdateQueue { name: group.clone(), topics, policy, reset, settings };
+    let change = Change::UpdateQueue { name: group.clone(), topics, policy, reset, settings, start };
     let changed = arguments.options.apply(&admin, &change).await?;
     let (updated, settings) = changed.queue.ok_or_else(Failed::no_result)?;
     for name in specified.iter().filter(|name| unset.contains(name)) {
@@ -295,12 +319,13 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     if !arguments.options.dry_run {
         warnings::of_queue_group(&admin, group).await;
     }
-    printer.changed(row(&updated, &settings), &changed.effects)?;
-    print_notes(session, printer, [notes::attempts(&updated.policy, &settings).filter(|_| sets_policy)]);
+    printer.changed(row(&updated, &settings, changed.existing_records), &changed.effects)?;
+    let attempts = notes::attempts(&updated.policy, &settings).filter(|_| sets_policy);
+    print_notes(session, printer, [changed.existing_records.map(start::note), attempts]);
     Ok(())
 }
 
-fn row(group: &QueueGroup, settings: &QueueSettings) -> Value {
+fn row(group: &QueueGroup, settings: &QueueSettings, existing_records: Option<Count>) -> Value {
     let policy = &group.policy;
     json!({
         "group_id": group.group_id,
@@ -325,6 +350,7 @@ fn row(group: &QueueGroup, settings: &QueueSettings) -> Value {
         "max_in_flight_per_tenant": settings.max_in_flight_per_tenant,
         "retry_window": notes::retry_window(policy),
         "settings": settings::effective(settings),
+        "existing_records": existing_records.and_then(Count::number),
     })
 }
 
@@ -349,6 +375,7 @@ mod tests {
         let row = row(
             &QueueGroup { group_id: "g".to_owned(), topics, policy: QueuePolicy::default() },
             &QueueSettings::default(),
+            None,
         );
         for column in POLICY.columns {
             let field = column.field.split('.').try_fold(&row, |value, name| value.get(name));

@@ -10,7 +10,7 @@
 //! After a stop signal, or when stdout is closed, unprocessed records are released to other workers.
 
 use super::exec::options::{JobOptions, duration_in};
-use super::name::{take_group, topics_of};
+use super::name::take_group;
 use super::worker::{
     CLOSE_TIMEOUT, Membership, POLL_INTERVAL, has_failed, print_hints, print_notices, start, unconfirmed,
     write,
@@ -24,7 +24,7 @@ use crate::signals::Signals;
 use crate::stdout::print_records;
 use crate::stop::{IdleTimer, check_count, check_readable, requested};
 use clap::Args;
-use flotilla_client::queue::{LeasedRecord, QueueConsumer};
+use flotilla_client::queue::{BreakerOptions, LeasedRecord, QueueConsumer};
 use flotilla_client::{Admin, QueueOptions};
 use flotilla_types::Reason;
 use flotilla_types::plural::counted;
@@ -70,7 +70,7 @@ Examples:
 #[command(after_help = EXAMPLES, mut_arg("output", |output| output.short('o')))]
 pub struct Arguments {
     /// Queue name, or with --group the topics to receive records from
-    #[arg(value_name = "NAME", required_unless_present = "group", add = crate::completion::topics())]
+    #[arg(value_name = "NAME", required_unless_present = "group", add = crate::completion::queues_and_topics())]
     pub(super) topics: Vec<String>,
     #[command(flatten)]
     pub(super) membership: Membership,
@@ -142,8 +142,7 @@ pub(super) async fn run(session: &Session, mut arguments: Arguments) -> Result<(
     arguments.membership.filter.filter()?;
     let group = take_group(&mut arguments.topics, arguments.membership.specified_group.as_deref())?;
     if arguments.topics.is_empty() {
-        let topics = topics_of(&session.client().await?.admin(), &group).await?;
-        arguments.topics = topics.unwrap_or_else(|| vec![group.clone()]);
+        arguments.topics = session.client().await?.admin().resolve_queue(&group).await?.topics;
     }
     arguments.membership.group = group;
     let arguments = &arguments;
@@ -189,6 +188,8 @@ pub(super) async fn run(session: &Session, mut arguments: Arguments) -> Result<(
         prefetch: if left.is_some() { 0 } else { QueueOptions::default().prefetch },
         lease: arguments.lease_duration.unwrap_or_default(),
         close_timeout: CLOSE_TIMEOUT,
+        // An operator must be able to inspect and settle jobs while the queue's circuit breaker is open.
+        breaker: BreakerOptions { failures: 0, ..BreakerOptions::default() },
         ..QueueOptions::default()
     };
     let tracks_idle = ending == Ending::GiveBack || arguments.idle_timeout.is_some();

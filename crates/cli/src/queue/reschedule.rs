@@ -1,6 +1,6 @@
 //! `flotilla queue reschedule`: changes the due time of jobs.
 
-use super::selection::{ChangeArgs, SelectorArgs, no_match};
+use super::selection::{ChangeArgs, SelectorArgs};
 use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
@@ -45,7 +45,7 @@ pub(crate) const RESCHEDULED: Shape = Shape {
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
     let Arguments { change: change @ ChangeArgs { dry_run, .. }, .. } = arguments;
     let printer = arguments.output.printer(&RESCHEDULED)?;
-    let (target, selector) = arguments.selector.required_selection()?;
+    let selection = arguments.selector.required_selection()?;
     let due = match &arguments.at {
         Some(text) => Due::At(
             position::time(text, session.clock.wall())
@@ -54,15 +54,20 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         None => Due::After(arguments.delay.expect("clap requires --at or --delay")),
     };
     let admin = session.client().await?.admin();
-    let queue = target.resolve(&admin).await?;
     let mut progress = session.progress(if *dry_run { "matched" } else { "rescheduled" });
-    let on_progress = |total: Rescheduled| progress.tick_with(total.rescheduled);
-    let Rescheduled { rescheduled, leased, .. } = admin
-        .reschedule_jobs_with(&queue.group, &queue.topic, &selector, due, change.options(), on_progress)
-        .await?;
+    let (mut rescheduled, mut leased) = (0_u64, 0_u64);
+    for (topic, selector) in selection.resolve(&admin).await? {
+        let selector = selector.expect("the selection is required");
+        let on_progress = |part: Rescheduled| progress.tick_with(rescheduled + part.rescheduled);
+        let part = admin
+            .reschedule_jobs_with(selection.group(), &topic, &selector, due, change.options(), on_progress)
+            .await?;
+        rescheduled += part.rescheduled;
+        leased += part.leased;
+    }
     printer.one(json!({ "rescheduled": rescheduled, "leased": leased }))?;
     if rescheduled + leased == 0 {
-        return Err(no_match(&queue, "rescheduled"));
+        return Err(selection.no_match("rescheduled"));
     }
     if leased > 0 {
         warn(&format!(

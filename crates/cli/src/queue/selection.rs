@@ -5,6 +5,7 @@ use crate::args::non_blank;
 use crate::exit::Failed;
 use crate::record_filter::FilterArgs;
 use clap::Args;
+use flotilla_client::Admin;
 use flotilla_client::queue::admin::{ChangeOptions, JobSelector};
 use flotilla_input::position::{Address, address};
 
@@ -28,37 +29,60 @@ pub(super) struct SelectorArgs {
     filter: FilterArgs,
 }
 
+/// The jobs that a command concerns.
+pub(super) struct Selection {
+    target: Target,
+    /// `None` if the jobs have addresses, or if all are selected.
+    selector: Option<JobSelector>,
+}
+
 impl SelectorArgs {
-    pub(super) fn selection(&self) -> Result<(Target, Option<JobSelector>), Failed> {
+    pub(super) fn selection(&self) -> Result<Selection, Failed> {
         let target = self.queue.target(&[&self.addresses[..], &self.offsets[..]].concat())?;
-        let specified = [
-            self.key.clone().map(|key| JobSelector::Key(key.into())),
-            self.message_id.clone().map(JobSelector::MessageId),
-            (!target.positions.is_empty()).then(|| JobSelector::Offsets(target.positions.clone())),
-            self.filter.filter()?.map(JobSelector::Filter),
-        ];
-        let mut specified = specified.into_iter().flatten();
-        match (specified.next(), specified.next()) {
-            (selector, None) => Ok((target, selector)),
-            _ => Err(Failed::Usage(format!("an address cannot be used with {OPTIONS}"))),
+        // The options conflict with each other.
+        let key = self.key.clone().map(|key| JobSelector::Key(key.into()));
+        let selector = key
+            .or(self.message_id.clone().map(JobSelector::MessageId))
+            .or(self.filter.filter()?.map(JobSelector::Filter));
+        if selector.is_some() && !target.addresses.is_empty() {
+            return Err(Failed::Usage(format!("an address cannot be used with {OPTIONS}")));
         }
+        Ok(Selection { target, selector })
     }
 
     /// For a command that changes jobs, and therefore does not default to all of them.
-    pub(super) fn required_selection(&self) -> Result<(Target, JobSelector), Failed> {
-        let (target, selector) = self.selection()?;
-        let missing = || Failed::Usage(format!("no jobs are selected; specify an address, {OPTIONS}"));
-        Ok((target, selector.ok_or_else(missing)?))
+    pub(super) fn required_selection(&self) -> Result<Selection, Failed> {
+        let selection = self.selection()?;
+        if selection.selector.is_none() && selection.target.addresses.is_empty() {
+            return Err(Failed::Usage(format!("no jobs are selected; specify an address, {OPTIONS}")));
+        }
+        Ok(selection)
     }
 }
 
 const OPTIONS: &str = "--key, --message-id, --route or --where";
 
-/// The error of a change that has matched nothing.
-pub(super) fn no_match(Queue { group, topic }: &Queue, participle: &str) -> Failed {
-    Failed::NotFound(format!(
-        "no unsettled record of group {group} in topic {topic} matches; nothing was {participle}"
-    ))
+impl Selection {
+    pub(super) fn group(&self) -> &str {
+        &self.target.group
+    }
+
+    /// Each topic with the selector of its jobs, which is `None` for all jobs.
+    pub(super) async fn resolve(&self, admin: &Admin) -> Result<Vec<(String, Option<JobSelector>)>, Failed> {
+        let select = |Queue { topic, positions, .. }| {
+            let addressed = (!positions.is_empty()).then_some(JobSelector::Offsets(positions));
+            (topic, addressed.or_else(|| self.selector.clone()))
+        };
+        Ok(self.target.resolve(admin).await?.into_iter().map(select).collect())
+    }
+
+    /// The error of a change that has matched nothing.
+    pub(super) fn no_match(&self, participle: &str) -> Failed {
+        Failed::NotFound(format!(
+            "no unsettled job of queue {} matches; nothing was {participle}",
+            self.group()
+        ))
+    }
 }
 
 /// The options of the commands that change jobs.

@@ -1,13 +1,10 @@
 //! `flotilla queue send`: adds jobs to a queue's topic, and prints their addresses.
 
-use super::name::only_topic;
 use crate::args::{duration, pair};
-use crate::existence::require_topic;
-use crate::exit::{Failed, is_not_found};
-use crate::produce::{self, Jobs};
+use crate::exit::Failed;
+use crate::produce::{self, Jobs, routing_key};
 use crate::session::Session;
 use clap::Args;
-use flotilla_types::Reason;
 use std::time::Duration;
 
 /// `flotilla queue send`.
@@ -27,6 +24,9 @@ pub struct Arguments {
     /// Key of the jobs. Jobs with the same key are in the same partition
     #[arg(short = 'k', long, allow_hyphen_values = true)]
     key: Option<String>,
+    /// Routing key of the jobs, such as eu.order.paid, for a queue that has a route
+    #[arg(long, value_parser = routing_key, value_name = "KEY", allow_hyphen_values = true)]
+    routing_key: Option<String>,
     /// Header to add to every job. Can be repeated
     #[arg(short = 'H', long = "header", value_parser = pair, value_name = "KEY=VALUE", allow_hyphen_values = true)]
     headers: Vec<(String, String)>,
@@ -39,19 +39,12 @@ pub struct Arguments {
 }
 
 pub(super) async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> {
-    let Arguments { name, values, key, headers, delay, expire_after } = arguments;
+    let Arguments { name, values, key, routing_key, headers, delay, expire_after } = arguments;
     let client = session.connect(false).await?;
-    let topic = match client.admin().queue_group(&name).await {
-        Ok(group) => only_topic(&name, &group.topics, "send to one of them with `flotilla produce`")?,
-        // A producer needs no permission on the group.
-        Err(error) if error.reason() == Some(Reason::PermissionDenied) => name,
-        Err(error) if is_not_found(&error) => {
-            let unknown =
-                format!("queue {name} does not exist; create it with `flotilla queue create {name}`");
-            require_topic(&client.admin(), &name).await.map_err(|_| Failed::NotFound(unknown))?;
-            name
-        }
-        Err(error) => return Err(error.into()),
-    };
-    produce::send_jobs(session, &client, Jobs { topic, values, key, headers, delay, expire_after }).await
+    let resolved = client.admin().resolve_queue(&name).await?;
+    let hint = "send to one of its topics with `flotilla produce`";
+    let topic =
+        resolved.default_topic().map_err(|error| Failed::from(error).hinted(hint.to_owned()))?.to_owned();
+    let jobs = Jobs { queue: name, topic, values, key, routing_key, headers, delay, expire_after };
+    produce::send_jobs(session, &client, jobs).await
 }

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Args)]
 pub struct Arguments {
     /// Queue name, or with --group one of its topics
-    #[arg(value_name = "NAME", required_unless_present = "group", value_parser = crate::args::non_blank, add = crate::completion::topics())]
+    #[arg(value_name = "NAME", required_unless_present = "group", value_parser = crate::args::non_blank, add = crate::completion::queues_and_topics())]
     topic: Option<String>,
     /// Queue group id [default: NAME]
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
@@ -45,7 +45,7 @@ pub(crate) const STATS: Shape = Shape {
         Column::new("available", "records that are ready for delivery"),
         Column::new("acquired", "records that are leased to a worker"),
         Column::new("delayed", "records waiting for a retry or for their scheduled delivery time"),
-        Column::wide("blocked", "records waiting for an earlier record with the same key"),
+        Column::wide("blocked", "records waiting for others with the same key or tenant"),
         Column::wide("archiving", "expired or failed records not yet stored in the dead-letter topic"),
         Column::new("total", "all unsettled records; empty if a partition leader is unavailable"),
         Column::new(

@@ -80,7 +80,7 @@ pub(super) fn reject_file_as_subject(subject: &Path, file: &Path) -> Result<(), 
     Ok(())
 }
 
-pub(super) fn detect_format(file: &Path) -> Option<Format> {
+pub(crate) fn detect_format(file: &Path) -> Option<Format> {
     match extension(file).as_str() {
         "json" => Some(Format::JsonSchema),
         "proto" => Some(Format::Protobuf),

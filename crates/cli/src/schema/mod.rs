@@ -10,7 +10,7 @@ pub(crate) mod decoder;
 pub(crate) mod default_message;
 pub(crate) mod encoder;
 mod examples;
-mod files;
+pub(crate) mod files;
 pub mod inspect;
 pub(crate) mod registry;
 pub(crate) mod rows;
