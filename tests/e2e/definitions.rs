@@ -1,5 +1,7 @@
 //! `flotilla export` and `flotilla apply` on real nodes, with a file that has every kind of object.
 
+mod shop;
+
 use flotilla_testkit::until;
 use flotilla_tests::binaries;
 use flotilla_tests::cluster::Cluster;
@@ -87,7 +89,6 @@ const RESETS: &[(&str, &str)] = &[
     ("'1e3': 'null'", r#"labels: {"1e3":"null"} -> {} (default)"#),
     ("lease: 2m", "lease: 2m -> 30s (default)"),
     ("order: key", "order: key -> none (default)\n    ! this will end the order by key of queue billing"),
-    ("max_rate: 50/s", "max_rate: 50/s -> unlimited (default)"),
     ("zone: Europe/Berlin", "zone: Europe/Berlin -> UTC (default)"),
     ("value:\n      base64: /w==", r#"value: {"base64":"/w=="} -> none (default)"#),
     ("expire_after: 1h", "expire_after: 1h -> none (default)"),

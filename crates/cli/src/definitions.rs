@@ -7,6 +7,7 @@ mod acls;
 pub(crate) mod apply;
 pub(crate) mod export;
 mod file;
+mod grants;
 mod plan;
 mod queues;
 mod quotas;

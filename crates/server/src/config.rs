@@ -417,9 +417,6 @@ pub enum LogFormat {
 /// Room around a batch in a message: names, ids, contexts.
 pub const MESSAGE_SLACK_BYTES: usize = 64 << 10;
 
-/// The cluster id of `--dev`: a single node needs no other.
-pub const DEV_CLUSTER: ClusterId = ClusterId(Uuid::from_u128(0x666c_6f74_696c_6c61_0000_0000_0000_0de0));
-
 impl Default for Config {
     fn default() -> Self {
         Self {
@@ -464,7 +461,7 @@ impl Config {
     #[must_use]
     pub fn dev(mut self, data_dir: PathBuf) -> Self {
         self.node_id = NodeId(1);
-        self.cluster_id = DEV_CLUSTER;
+        self.cluster_id = ClusterId::DEVELOPMENT;
         self.data_dir = data_dir;
         self.broker.default_replication = 1;
         if !self.places.contains_key("broker.groups.initial_rebalance_delay") {

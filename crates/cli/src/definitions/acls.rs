@@ -1,5 +1,6 @@
-//! The section `acls`.
+//! The section `acls`, together with the ACLs that `workers` and `senders` stand for.
 
+use super::grants::Grants;
 use super::plan::{Fields, Plan};
 use super::reader::{Keys, Object, Result, Section, invalid, parsed, refused};
 use super::state::{Caller, Security};
@@ -9,7 +10,7 @@ use flotilla_export::yaml::document::{Line, Node};
 use flotilla_input::access::principals::reject_token;
 use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect};
 use flotilla_types::{Permission, ResourceClass, ResourcePattern};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const EFFECTS: [(&str, Effect); 2] = [("allow", Effect::Allow), ("deny", Effect::Deny)];
 
@@ -47,6 +48,12 @@ impl Rule {
     pub(super) fn name(&self) -> String {
         name_of(&self.key)
     }
+
+    /// Replaces the lists of `base` that the rule has.
+    fn merge(&self, base: Lists) -> Lists {
+        [0, 1]
+            .map(|list| if self.given.contains(EFFECTS[list].0) { self.operations[list] } else { base[list] })
+    }
 }
 
 fn name_of((principal, resource): &(String, ResourcePattern)) -> String {
@@ -83,29 +90,39 @@ pub(super) fn export(security: &Security) -> Vec<Fields> {
     rules(security).into_iter().map(fields).collect()
 }
 
-/// Plans one commit, which must be the last step because it may restrict the caller.
+/// Plans one commit, which must be the last step because it may restrict the caller. Without the section, the grants only
+/// add operations, because the other ACLs may belong to another file.
 pub(super) async fn plan(
     admin: &Admin,
     security: &Security,
-    section: &Section<Rule>,
+    (section, grants): (Option<&Section<Rule>>, &Grants),
     plan: &mut Plan,
 ) -> Result<()> {
     let (before, mut all, mut effects) = (rules(security), AclChanges::default(), Vec::new());
     let mut after = before.clone();
-    let fields = |operations| with_operations(Fields::default(), operations);
-    let declared = section.items.iter().map(|rule| (&rule.key, Some(rule)));
-    let undeclared = before.keys().filter(|key| section.items.iter().all(|rule| rule.key != **key));
-    for (key, rule) in declared.chain(undeclared.map(|key| (key, None))) {
+    let listed = section.map_or(&[][..], |section| &section.items);
+    let start = section.map(|section| section.at).or(grants.first_line()).unwrap_or_default();
+    let mut seen = BTreeSet::new();
+    let keys = listed.iter().map(|rule| &rule.key).chain(grants.allowed.keys()).chain(before.keys());
+    for key in keys.filter(|key| seen.insert(*key)) {
+        let (rule, grant) = (listed.iter().find(|rule| rule.key == *key), grants.allowed.get(key));
         let old = before.get(key).copied().unwrap_or_default();
-        let new = match rule {
-            Some(Rule { operations, given, .. }) if before.contains_key(key) || *operations != old => {
-                let (current, new) = (before.get(key).copied().map(fields), (fields(*operations), given));
-                let changed = plan.declare(("acl", &name_of(key)), current, new).unwrap_or_default();
-                [0, 1]
-                    .map(|list| if changed.contains(&EFFECTS[list].0) { operations[list] } else { old[list] })
+        let merge = |base: Option<&Lists>| {
+            let base = if section.is_some() { base.copied().unwrap_or_default() } else { old };
+            let [allowed, denied] = rule.map_or(base, |rule| rule.merge(base));
+            [grant.map_or(allowed, |(_, granted)| allowed.and(*granted)), denied]
+        };
+        let new = if rule.is_none() && grant.is_none() {
+            if section.is_none() && plan.prunes && grants.resources.contains(&key.1) && !old[0].is_empty() {
+                let why = "because the file has no section `acls`; `acls: []` prunes all undeclared ACLs";
+                plan.warnings.push(format!("ACL {} is not pruned, {why}", name_of(key)));
             }
-            None if plan.deletes("acl", &name_of(key)) => Default::default(),
-            _ => old,
+            if section.is_some() && plan.deletes("acl", &name_of(key)) { Lists::default() } else { old }
+        } else if before.contains_key(key) || merge(None) != old {
+            let fields = |operations: &Lists| with_operations(Fields::default(), *operations);
+            plan.declare_with(("acl", &name_of(key)), before.get(key), merge, fields).0
+        } else {
+            old
         };
         if new != old {
             let only = |a: Lists, b: Lists| acls(key, [a[0].without(b[0]), a[1].without(b[1])]).collect();
@@ -113,7 +130,7 @@ pub(super) async fn plan(
             let own = AclChanges { add: only(new, old), remove: only(old, new) };
             all.add.extend(own.add.clone());
             all.remove.extend(own.remove.clone());
-            let at = rule.map_or(section.at, |rule| rule.at);
+            let at = rule.map(|rule| rule.at).or(grant.map(|(at, _)| *at)).unwrap_or(start);
             effects.extend(plan.dry_run(admin, &Change::Acls(own)).await.map_err(refused(at))?);
             after.insert(key.clone(), new);
         }
@@ -122,13 +139,12 @@ pub(super) async fn plan(
         |principal: &str| is_administrator(&before, principal) && !is_administrator(&after, principal);
     match &security.caller {
         Caller::Principal(name) if is_demoted(name) => {
-            let own = section
-                .items
+            let own = listed
                 .iter()
                 .find(|rule| rule.key.0 == *name && rule.key.1.class() == ResourceClass::Cluster);
             let why = format!("this would remove your own admin permission, as principal {name}");
             let remedy = "declare it, or apply the file as another administrator";
-            return Err(invalid(own.map_or(section.at, |rule| rule.at), format!("{why}; {remedy}")));
+            return Err(invalid(own.map_or(start, |rule| rule.at), format!("{why}; {remedy}")));
         }
         Caller::Unknown => {
             let mut principals: Vec<&String> =
@@ -142,7 +158,7 @@ pub(super) async fn plan(
         _ => {}
     }
     if all != AclChanges::default() {
-        plan.push(section.at, Change::Acls(all), &effects);
+        plan.push(start, Change::Acls(all), &effects);
     }
     Ok(())
 }

@@ -24,6 +24,9 @@ use std::collections::BTreeMap;
 file is validated and the effects are listed, such as the records or jobs that would be deleted. A change with an effect \
 that was not listed is refused, even with --yes. If the command stops early, run it again.
 
+On a node that runs with --dev, ACLs and quotas are skipped unless you authenticate, and replication factors are limited \
+to the number of nodes.
+
 Examples:
   flotilla apply cluster.yaml
   # Check for drift, including the keys and objects that the file omits
@@ -55,15 +58,19 @@ pub(crate) const CHANGE: Shape = Shape {
         Column::new("before", "previous values of the keys that change"),
         Column::new("after", "new values of the keys that change"),
         Column::new("effects", "what the change deletes, and the protections that it ends"),
+        Column::new(
+            "existing_records",
+            "number of stored records that a new queue receives, or an upper bound",
+        ),
     ],
 };
 
 pub(crate) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&CHANGE)?;
     let file = File::read(&arguments.file)?;
-    let definitions = file.parse()?;
-    let admin = session.client().await?.admin();
-    let state = State::load(session, &admin).await?;
+    let definitions = file.parse(session.clock.wall())?;
+    let client = session.client().await?;
+    let (admin, state) = (client.admin(), State::load(session, &client).await?);
     let warning = match state.check_complete() {
         Err(why) if arguments.prune => {
             return Err(Failed::NotAllowed(format!("--prune must see all objects, but {why}")));

@@ -19,7 +19,7 @@ Examples:
   flotilla export --profile staging | flotilla apply - --profile production";
 
 pub(crate) async fn run(session: &Session) -> Result<(), Failed> {
-    let state = State::load(session, &session.client().await?.admin()).await?;
+    let state = State::load(session, &session.client().await?).await?;
     let incomplete = |why| Failed::NotAllowed(format!("the export would be incomplete, because {why}"));
     warn_all(state.check_complete().map_err(incomplete)?);
     let mut sections = vec![

@@ -1,6 +1,7 @@
 //! A definition file: its sections, and the plan that applies them in the order of their dependencies.
 
 use super::acls::{self, Rule};
+use super::grants::Grants;
 use super::plan::{Fields, Plan, Step};
 use super::queues::{self, Queue};
 use super::quotas::{self, Quota};
@@ -14,8 +15,10 @@ use crate::exit::Failed;
 use flotilla_client::Admin;
 use flotilla_client::admin::Compatibility;
 use flotilla_export::yaml::document::{self, Content, Entry, Line, Node};
+use flotilla_types::TimestampMs;
 use std::collections::BTreeSet;
 use std::io::Read;
+use std::path::Path;
 
 const SECTIONS: &[&str] =
     &["topics", "queues", "schedules", "schema_compatibility", "schemas", "acls", "quotas"];
@@ -61,10 +64,14 @@ impl File {
         Ok(Self { name: name.to_owned(), text: text.map_err(|why| Failed::Input(format!("{name}: {why}")))? })
     }
 
-    pub(super) fn parse(&self) -> Result<Definitions, Failed> {
+    /// Also reads the schemas that the file names. Relative times count from `now`.
+    pub(super) fn parse(&self, now: TimestampMs) -> Result<Definitions, Failed> {
         let root = document::parse(&self.text)
             .map_err(|(Line(line), why)| Failed::Input(format!("{}:{line}: {why}", self.name)))?;
-        Definitions::parse(&root).map_err(|problem| self.locate(problem))
+        // For stdin, this is the current directory.
+        let mut directory = path(&self.name);
+        directory.pop();
+        Definitions::parse(&root, &directory, now).map_err(|problem| self.locate(problem))
     }
 
     /// Starts the message with `FILE:LINE`, which editors and CI systems turn into links.
@@ -78,7 +85,7 @@ impl File {
 }
 
 impl Definitions {
-    fn parse(root: &Node) -> Result<Self> {
+    fn parse(root: &Node, directory: &Path, now: TimestampMs) -> Result<Self> {
         if !matches!(&root.content, Content::Map(entries) if !entries.is_empty()) {
             return Err(invalid(
                 root.at,
@@ -94,13 +101,18 @@ impl Definitions {
                 .find(|entry| reader::is_null(&entry.value))
                 .map(|entry| (entry.at, entry.key.clone())),
             topics: by_name(root.entry("topics"), Topic::parse)?,
-            queues: by_name(root.entry("queues"), Queue::parse)?,
+            queues: by_name(root.entry("queues"), |entry| Queue::parse(entry, now))?,
             schedules: by_name(root.entry("schedules"), Schedule::parse)?,
             compatibility: root.entry("schema_compatibility").map(|entry| entry.at).zip(compatibility),
-            schemas: by_name(root.entry("schemas"), Subject::parse)?,
+            schemas: by_name(root.entry("schemas"), |entry| Subject::parse(entry, directory))?,
             acls: listed(root.entry("acls"), Rule::parse, Rule::name)?,
             quotas: listed(root.entry("quotas"), Quota::parse, Quota::name)?,
         })
+    }
+
+    /// `topics_of` returns the topics that the file gives a queue.
+    pub(super) fn grants(&self, topics_of: impl Fn(&Queue) -> BTreeSet<String>) -> Result<Grants> {
+        Grants::expand(items(self.topics.as_ref()), items(self.queues.as_ref()), topics_of)
     }
 
     /// Changes nothing: the cluster only validates requests.
@@ -111,6 +123,7 @@ impl Definitions {
                 format!("write `{key}: {empty}` to delete all {key}, or remove the line to keep them");
             return Err(invalid(*at, format!("{key} has no value; {remedy}")));
         }
+        let grants = self.grants(|queue| queue.declared_topics(state, prunes))?;
         let mut plan = Plan { prunes, ..Plan::default() };
         if let Some((at, level)) = self.compatibility {
             let fields = |level: Compatibility| Fields::default().with("level", level.name());
@@ -126,13 +139,8 @@ impl Definitions {
 
         let mut declared = items(self.topics.as_ref()).to_vec();
         let implying = || items(self.queues.as_ref()).iter().filter(|queue| queue.topics.is_empty());
-        // --prune returns an existing queue to the topic of its name. The node creates the topic of a new queue.
-        for Queue { at, name, .. } in
-            implying().filter(|queue| prunes && state.queues.contains_key(&queue.name))
-        {
-            if !state.topics.contains_key(name) && declared.iter().all(|topic| topic.name != *name) {
-                declared.push(Topic::with_defaults(*at, name)?);
-            }
+        for queue in implying() {
+            queue.declare_topic(state, prunes, &mut declared)?;
         }
         let mut topics = topics::plan(admin, state, &declared, &mut plan).await?;
         schemas::check_topics(&declared, &schemas)?;
@@ -147,31 +155,41 @@ impl Definitions {
         if let Some(section) = &self.schemas {
             schemas::prune(state, section, &topics, &mut plan)?;
         }
-        self.plan_security(admin, state, &mut plan).await?;
+        self.plan_security(admin, state, &grants, &mut plan).await?;
         Ok(plan)
     }
 
-    async fn plan_security(&self, admin: &Admin, state: &State, plan: &mut Plan) -> Result<()> {
+    async fn plan_security(
+        &self,
+        admin: &Admin,
+        state: &State,
+        grants: &Grants,
+        plan: &mut Plan,
+    ) -> Result<()> {
         let (acls, quotas) = (self.acls.as_ref(), self.quotas.as_ref());
-        match &state.security {
+        let denial = match &state.security {
             Ok(security) => {
                 if let Some(section) = quotas {
                     quotas::plan(admin, security, section, plan).await?;
                 }
-                if let Some(section) = acls {
-                    acls::plan(admin, security, section, plan).await?;
-                }
+                return acls::plan(admin, security, (acls, grants), plan).await;
             }
-            Err(denial) => {
-                let sections =
-                    [acls.map(|it| (it.at, it.items.len())), quotas.map(|it| (it.at, it.items.len()))];
-                if let Some((at, _)) = sections.into_iter().flatten().find(|(_, count)| *count > 0) {
-                    return Err(Problem { at, failed: denial.clone().into() });
-                }
-                if plan.prunes && sections != [None; 2] {
-                    plan.warnings.push(format!("ACLs and quotas are not pruned: {}", denial.message()));
-                }
+            Err(denial) => denial,
+        };
+        let sections = [acls.map(|it| (it.at, it.items.len())), quotas.map(|it| (it.at, it.items.len()))];
+        let first = sections.into_iter().flatten().find(|(_, count)| *count > 0).map(|(at, _)| at);
+        // Any other cluster may require authentication later, and would then lack these ACLs.
+        let may_skip = state.is_development && !denial.metadata().contains_key("principal");
+        match first.or(grants.first_line()) {
+            Some(_) if may_skip => plan.warnings.push(
+                "ACLs, quotas, workers and senders are skipped, because the node runs with --dev and you are not authenticated"
+                    .to_owned(),
+            ),
+            Some(at) => return Err(Problem { at, failed: denial.clone().into() }),
+            None if plan.prunes && sections != [None; 2] => {
+                plan.warnings.push(format!("ACLs and quotas are not pruned: {}", denial.message()));
             }
+            None => {}
         }
         Ok(())
     }
@@ -181,7 +199,7 @@ fn items<T>(section: Option<&Section<T>>) -> &[T] {
     section.map_or(&[], |section| &section.items)
 }
 
-fn by_name<T>(entry: Option<&Entry>, parse: fn(&Entry) -> Result<T>) -> Result<Option<Section<T>>> {
+fn by_name<T>(entry: Option<&Entry>, parse: impl Fn(&Entry) -> Result<T>) -> Result<Option<Section<T>>> {
     let Some(entry) = entry else { return Ok(None) };
     let items = reader::entries(&entry.value)?.iter().map(parse).collect::<Result<_>>()?;
     Ok(Some(Section { at: entry.at, items }))

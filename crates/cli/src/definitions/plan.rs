@@ -2,8 +2,9 @@
 
 use super::reader::{Keys, Result, refused};
 use crate::escape::printable;
+use crate::queue::start;
 use flotilla_client::admin::{
-    Change, Changed, Compatibility, Confirm, Effect, EffectKind, NewSchema, SubjectUpdate,
+    Change, Changed, Compatibility, Confirm, Count, Effect, EffectKind, NewSchema, SubjectUpdate,
 };
 use flotilla_client::{Admin, NewTopic};
 use flotilla_export::yaml::document::Line;
@@ -74,6 +75,7 @@ impl fmt::Display for Field {
 }
 
 /// The difference in one object. It has no `before` if it is created, and no `after` if it is deleted.
+#[derive(Default)]
 pub(super) struct Difference {
     pub kind: &'static str,
     pub name: String,
@@ -81,6 +83,8 @@ pub(super) struct Difference {
     after: Option<Fields>,
     /// From the node's dry run.
     pub effects: Vec<Effect>,
+    /// The stored records that a queue receives from its new topics.
+    pub existing_records: Option<Count>,
 }
 
 impl Difference {
@@ -105,6 +109,7 @@ impl Difference {
                 old.map_or(String::new(), |old| format!("{old} -> "))
             ));
         }
+        lines.extend(self.existing_records.map(|count| format!("    {}", start::note(count))));
         lines.extend(self.effects.iter().map(|effect| format!("    ! this will {effect}")));
         lines.iter().map(|line| printable(line) + "\n").collect()
     }
@@ -118,6 +123,7 @@ impl Difference {
         json!({
             "action": self.action().1, "kind": self.kind, "name": self.name,
             "before": before, "after": after, "effects": effects,
+            "existing_records": self.existing_records.and_then(Count::number),
         })
     }
 }
@@ -196,7 +202,7 @@ impl Plan {
         let keys: Vec<_> = after.changes(before.as_ref()).map(|(_, field)| field.key).collect();
         (before.is_none() || !keys.is_empty()).then(|| {
             let (name, after) = (name.to_owned(), Some(after));
-            self.differences.push(Difference { kind, name, before, after, effects: Vec::new() });
+            self.differences.push(Difference { kind, name, before, after, ..Difference::default() });
             keys
         })
     }
@@ -205,7 +211,7 @@ impl Plan {
     pub(super) fn deletes(&mut self, kind: &'static str, name: &str) -> bool {
         if self.prunes {
             let name = name.to_owned();
-            self.differences.push(Difference { kind, name, before: None, after: None, effects: Vec::new() });
+            self.differences.push(Difference { kind, name, ..Difference::default() });
         } else {
             self.undeclared += 1;
         }
@@ -226,7 +232,8 @@ impl Plan {
         admin: &Admin,
         trial: &Change,
     ) -> flotilla_client::Result<Vec<Effect>> {
-        let Changed { mut effects, topic, .. } = admin.change(trial, Confirm::DryRun).await?;
+        let Changed { mut effects, topic, existing_records, .. } =
+            admin.change(trial, Confirm::DryRun).await?;
         self.warnings.extend(topic.and_then(|topic| topic.warnings).into_iter().flatten());
         if matches!(trial, Change::DeleteTopic { .. }) {
             // Earlier steps remove the topic's queues and schedules, and list these effects.
@@ -235,6 +242,7 @@ impl Plan {
         }
         if let Some(last) = self.differences.last_mut() {
             last.effects.extend(effects.clone());
+            last.existing_records = existing_records;
         }
         Ok(effects)
     }

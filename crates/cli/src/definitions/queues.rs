@@ -1,23 +1,31 @@
 //! The section `queues`.
 
 use super::plan::{Fields, Plan};
-use super::reader::{Object, Result, Section, invalid, parsed, refused};
+use super::reader::{Object, Principals, Result, Section, invalid, parsed, refused, text};
 use super::state::{State, is_denied};
 use super::topics::{Topic, Topics};
-use crate::queue::fields::Field;
+use crate::queue::fields::{Field, count};
 use crate::queue::settings::canonical_text;
-use flotilla_client::Admin;
-use flotilla_client::admin::Change;
+use flotilla_client::admin::{Change, Count};
 use flotilla_client::queue::admin::{QueueChanges, QueueGroup, QueuePolicy, QueueSettings};
-use flotilla_export::yaml::document::{Entry, Line};
+use flotilla_client::{Admin, Filter, NewTopic};
+use flotilla_export::yaml::document::{Content, Entry, Line, Node};
+use flotilla_types::api::QueueStart;
 use flotilla_types::queue_settings::Setting;
-use flotilla_types::{TopicName, dead_letter, name};
+use flotilla_types::topic::TopicSettings;
+use flotilla_types::{TimestampMs, TopicName, dead_letter, limits, name};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of `max_attempts` in the API.
 const MAX_DELIVERIES: &str = "max_deliveries";
 const DEAD_LETTER_TOPIC: &str = "dead_letter_topic";
+const FILTER: &str = "filter";
+/// The keys besides the policy fields and the settings.
+const OTHER_KEYS: [&str; 7] =
+    ["topics", "partitions", "route", "start", "workers", "senders", MAX_DELIVERIES];
+/// Operators set these during a rollout or an incident, so even `--prune` keeps them unless the file names them.
+const OPERATIONAL_KEYS: [&str; 2] = ["canary", "max_rate"];
 
 #[derive(Clone, Default)]
 pub(super) struct Queue {
@@ -25,6 +33,12 @@ pub(super) struct Queue {
     pub name: String,
     /// Empty if the key is omitted. The default is the topic of the queue's name.
     pub topics: BTreeSet<String>,
+    /// Of the topic of the queue's name.
+    partitions: Option<u32>,
+    /// With its text. `None` for the default. The cluster does not store it, because it applies only to new topics.
+    start: Option<(QueueStart, String)>,
+    pub workers: Option<Principals>,
+    pub senders: Option<Principals>,
     /// The canonical text of each policy field and setting that is given.
     values: BTreeMap<&'static str, String>,
 }
@@ -39,12 +53,11 @@ fn field(key: &str) -> Option<Field> {
 }
 
 impl Queue {
-    pub(super) fn parse(entry: &Entry) -> Result<Self> {
+    pub(super) fn parse(entry: &Entry, now: TimestampMs) -> Result<Self> {
         let mut queue = Self { at: entry.at, name: entry.key.clone(), ..Self::default() };
         let failed = |why: &str| invalid(entry.at, format!("queue {:?}: {why}", entry.key));
         name::check_id(&queue.name).map_err(|why| failed(&why.to_string()))?;
-        let known: Vec<_> =
-            ["topics", MAX_DELIVERIES].into_iter().chain(keys().map(|(key, _)| key)).collect();
+        let known: Vec<_> = OTHER_KEYS.into_iter().chain(keys().map(|(key, _)| key)).collect();
         let object = Object::new(&entry.value, &known)?;
         for topic in object.list("topics")? {
             queue.topics.insert(parsed("topic", topic, TopicName::new)?.to_string());
@@ -52,6 +65,13 @@ impl Queue {
         if queue.topics.is_empty() && object.node("topics").is_some() {
             return Err(failed("the list of topics is empty; omit the key for a topic of that name"));
         }
+        queue.partitions = object.optional("partitions", |text| count(text, limits::TOPIC_MAX_PARTITIONS))?;
+        if queue.partitions.is_some() && !queue.topics.is_empty() {
+            return Err(failed("`partitions` cannot be used with `topics`; set it in the section `topics`"));
+        }
+        let start = |text: &str| QueueStart::parse(text, now).map(|start| (start, text.to_owned()));
+        queue.start = object.optional("start", start)?.filter(|(start, _)| *start != QueueStart::Oldest);
+        (queue.workers, queue.senders) = (object.principals("workers")?, object.principals("senders")?);
         let has_alias = object.node(MAX_DELIVERIES).is_some();
         if has_alias && object.node("max_attempts").is_some() {
             return Err(failed("set only one of max_attempts and max_deliveries"));
@@ -66,36 +86,83 @@ impl Queue {
             let written = if has_alias && key == "max_attempts" { MAX_DELIVERIES } else { key };
             queue.values.extend(object.optional(written, parse)?.flatten().map(|text| (key, text)));
         }
+        if let Some(node) = object.node("route") {
+            let filter = routed(node, queue.get(FILTER))?;
+            queue.values.insert(FILTER, filter.as_str().to_owned());
+        }
         Ok(queue)
     }
 
     fn of((group, settings): &(QueueGroup, QueueSettings)) -> Self {
         let text = |key| field(key).map_or_else(|| settings.get(key), |field| field.text(&group.policy));
         Self {
-            at: Line::default(),
             name: group.group_id.clone(),
             topics: group.topics.iter().cloned().collect(),
             values: keys().filter_map(|(key, _)| Some((key, text(key)?))).collect(),
+            ..Self::default()
         }
     }
 
     /// `None` for the default.
-    fn get(&self, key: &str) -> Option<&str> {
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(String::as_str).filter(|text| !keys().any(|known| known == (key, text)))
     }
 
     fn fields(&self) -> Fields {
         let topics =
             Fields::default().with_value("topics", json!(self.topics), self.topics.iter().eq([&self.name]));
-        keys().fold(topics, |fields, (key, default)| {
+        let start = self.start.as_ref().map(|(_, text)| text);
+        keys().fold(topics.with("start", start), |fields, (key, default)| {
             let text = self.get(key).or((!default.is_empty()).then_some(default));
             fields.with_setting(key, text, self.get(key).is_none())
         })
     }
 
+    pub(super) fn dead_letter_topic(&self) -> Option<&str> {
+        self.get(DEAD_LETTER_TOPIC)
+    }
+
+    /// The topics that the file gives the queue. If it lists none, a queue that reads only other topics keeps them.
+    pub(super) fn declared_topics(&self, state: &State, prunes: bool) -> BTreeSet<String> {
+        match state.queues.get(&self.name) {
+            _ if !self.topics.is_empty() => self.topics.clone(),
+            Some((group, _)) if !prunes && !group.topics.contains(&self.name) => {
+                group.topics.iter().cloned().collect()
+            }
+            _ => [self.name.clone()].into(),
+        }
+    }
+
+    /// For a queue without `topics`, adds what it specifies for the topic of its name to the `declared` topics.
+    pub(super) fn declare_topic(&self, state: &State, prunes: bool, declared: &mut Vec<Topic>) -> Result<()> {
+        let (at, name, partitions) = (self.at, &self.name, self.partitions);
+        let failed = |why: &str| Err(invalid(at, format!("queue {name}: {why}")));
+        if partitions.is_some() && !self.declared_topics(state, prunes).contains(name) {
+            return failed("it has no topic of its name; set `partitions` in the section `topics`");
+        }
+        if let Some(topic) = declared.iter_mut().find(|topic| topic.name == *name) {
+            if topic.partitions.zip(partitions).is_some_and(|(one, other)| one != other) {
+                return failed(
+                    "its `partitions` differ from those in the section `topics`; remove one of them",
+                );
+            }
+            topic.partitions = topic.partitions.or(partitions);
+            return Ok(());
+        }
+        let mut topic = match state.topics.get(name) {
+            Some(found) if partitions.is_some() => Topic::of(found),
+            // --prune returns an existing queue to the topic of its name. The node creates the topic of a new queue.
+            None if prunes && state.queues.contains_key(name) => Topic::with_defaults(at, name)?,
+            _ => return Ok(()),
+        };
+        (topic.at, topic.partitions) = (at, partitions);
+        declared.push(topic);
+        Ok(())
+    }
+
     /// Its topics and their dead-letter topics, each with the description of this queue.
     pub(super) fn uses(&self) -> impl Iterator<Item = (String, String)> {
-        let letters = |topic| dead_letter::topic_name(self.get(DEAD_LETTER_TOPIC), topic, &self.name);
+        let letters = |topic| dead_letter::topic_name(self.dead_letter_topic(), topic, &self.name);
         let both = self.topics.iter().flat_map(move |topic| [topic.clone(), letters(topic)]);
         both.map(|topic| (topic, format!("queue {}", self.name)))
     }
@@ -104,7 +171,7 @@ impl Queue {
     fn change(&self, is_new: bool, changed: &[&str], topics: Vec<String>) -> Result<Change> {
         let (mut policy, mut settings, mut reset) =
             (QueuePolicy::default(), QueueChanges::default(), Vec::new());
-        for key in changed.iter().filter(|key| **key != "topics") {
+        for key in changed.iter().filter(|key| !OTHER_KEYS.contains(key)) {
             match (field(key), self.get(key)) {
                 (Some(field), None) => reset.push(field.path()),
                 (Some(field), Some(text)) => {
@@ -113,10 +180,13 @@ impl Queue {
                 (None, text) => settings = settings.set(key, text).map_err(|why| invalid(self.at, why))?,
             }
         }
-        let name = self.name.clone();
+        let (name, start) =
+            (self.name.clone(), self.start.as_ref().map(|(start, _)| *start).unwrap_or_default());
+        let topic =
+            self.partitions.map(|count| (NewTopic::new(&self.name, count, 0), TopicSettings::default()));
         Ok(match is_new {
-            true => Change::CreateQueue { name, topics, policy, settings, topic: None },
-            false => Change::UpdateQueue { name, topics, policy, reset, settings },
+            true => Change::CreateQueue { name, topics, policy, settings, topic, start },
+            false => Change::UpdateQueue { name, topics, policy, reset, settings, start },
         })
     }
 
@@ -125,7 +195,7 @@ impl Queue {
         let is_compacted = |name: &str| topics.get(name).is_some_and(|topic| topic.settings.is_compacted());
         let failed =
             |name: &str, why| Err(invalid(self.at, format!("queue {}: topic {name} {why}", self.name)));
-        if let Some(name) = self.get(DEAD_LETTER_TOPIC).filter(|name| is_compacted(name)) {
+        if let Some(name) = self.dead_letter_topic().filter(|name| is_compacted(name)) {
             return failed(name, "is compacted, so it cannot store dead letters");
         }
         self.topics.iter().try_for_each(|name| match topics.get(name) {
@@ -136,6 +206,26 @@ impl Queue {
             Some(_) => Ok(()),
         })
     }
+}
+
+/// The filter that requires `filter`, and one of the routing patterns in `node`.
+fn routed(node: &Node, filter: Option<&str>) -> Result<Filter> {
+    let nodes = match &node.content {
+        Content::List(nodes) if nodes.is_empty() => {
+            return Err(invalid(
+                node.at,
+                "the list of routes is empty; write `filter: none` for all records",
+            ));
+        }
+        Content::List(nodes) => nodes.as_slice(),
+        _ => std::slice::from_ref(node),
+    };
+    let routes = Filter::routes(nodes.iter().map(text).collect::<Result<Vec<_>>>()?);
+    let both = match filter {
+        Some(filter) => routes.and_then(|routes| routes.and(&Filter::parse(filter)?)),
+        None => routes,
+    };
+    both.map_err(|why| invalid(node.at, format!("route: {why}")))
 }
 
 pub(super) fn export(state: &State) -> BTreeMap<&String, Fields> {
@@ -166,12 +256,24 @@ pub(super) async fn plan(
         }
         let creates_topic = before.is_none() && queue.topics.is_empty();
         if creates_topic && !topics.contains_key(name) {
-            topics.insert(name.clone(), Topic::with_defaults(*at, name)?);
-            plan.compare("topic", name, None, Fields::default());
+            let mut topic = Topic::with_defaults(*at, name)?;
+            topic.partitions = queue.partitions;
+            plan.compare("topic", name, None, topic.fields());
+            topics.insert(name.clone(), topic);
+        }
+        // The start applies to new topics, and once to a group that a worker has created.
+        let mut start = queue.start.clone();
+        if start.is_some()
+            && declared.is_subset(&old_topics)
+            && !admin.is_implicit_queue(name).await.map_err(refused(*at))?
+        {
+            start = None;
         }
         let merge = |base: Option<&Queue>| {
-            let values = base.into_iter().chain([queue]).flat_map(|source| source.values.clone()).collect();
-            Queue { topics: &declared | &old_topics, values, ..queue.clone() }
+            let mut values = before.as_ref().map(|before| before.values.clone()).unwrap_or_default();
+            values.retain(|key, _| base.is_some() || OPERATIONAL_KEYS.contains(key));
+            values.extend(queue.values.clone());
+            Queue { topics: &declared | &old_topics, values, start: start.clone(), ..queue.clone() }
         };
         let (mut after, changed) = plan.declare_with(("queue", name), before.as_ref(), merge, Queue::fields);
         if let Some(changed) = changed {
@@ -190,6 +292,11 @@ pub(super) async fn plan(
                 Err(error) if has_substitute && (!is_usable || is_denied(&error)) => Vec::new(),
                 result => result.map_err(refused(*at))?,
             };
+            // The node has counted the records of the substitute.
+            if has_substitute && let Some(difference) = plan.differences.last_mut() {
+                let are_new = added.iter().all(|topic| !state.topics.contains_key(topic));
+                difference.existing_records = Some(if are_new { Count::Exact(0) } else { Count::Unknown });
+            }
             plan.push(*at, after.change(before.is_none(), &changed, added)?, &effects);
         }
         for topic in &old_topics - &declared {

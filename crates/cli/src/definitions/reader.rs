@@ -2,6 +2,8 @@
 
 use crate::exit::Failed;
 use flotilla_export::yaml::document::{Content, Entry, Line, Node};
+use flotilla_input::access::principals::reject_token;
+use flotilla_types::principal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
@@ -31,6 +33,13 @@ pub(super) struct Section<T> {
 
 /// The keys of an object that have a value in the file.
 pub(super) type Keys = BTreeSet<String>;
+
+/// A list of principals.
+#[derive(Clone)]
+pub(super) struct Principals {
+    pub at: Line,
+    pub names: Vec<String>,
+}
 
 pub(super) fn text(node: &Node) -> Result<&str> {
     match &node.content {
@@ -132,6 +141,21 @@ impl<'a> Object<'a> {
     /// The entries that are not null.
     pub(super) fn entries(&self, key: &str) -> Result<impl Iterator<Item = &'a Entry> + use<'a>> {
         Ok(self.node(key).map_or(Ok(&[][..]), entries)?.iter().filter(|entry| !is_null(&entry.value)))
+    }
+
+    pub(super) fn principals(&self, key: &str) -> Result<Option<Principals>> {
+        let Some(entry) = self.entry(key).filter(|entry| !is_null(&entry.value)) else { return Ok(None) };
+        let name = |node: &Node| -> Result<String> {
+            let name = text(node)?;
+            // Unlike `parsed`, this does not quote a token.
+            reject_token(name).map_err(|why| invalid(node.at, why))?;
+            if name != "*" {
+                principal::check(name).map_err(|why| invalid(node.at, why))?;
+            }
+            Ok(name.to_owned())
+        };
+        let names = list(&entry.value)?.iter().map(name).collect::<Result<_>>()?;
+        Ok(Some(Principals { at: entry.at, names }))
     }
 
     pub(super) fn labels(&self) -> Result<BTreeMap<String, String>> {

@@ -7,6 +7,8 @@ use super::plan::{Fields, Plan, Step, VersionKey};
 use super::reader::{Keys, Object, Result, Section, invalid, parsed};
 use super::state::State;
 use super::topics::{Topic, Topics};
+use crate::args::path;
+use crate::schema::files::detect_format;
 use crate::schema::registry::api_format;
 use flotilla_client::admin::{
     Compatibility, NewSchema, RegisteredSchema, Subject as Settings, SubjectUpdate,
@@ -14,8 +16,10 @@ use flotilla_client::admin::{
 use flotilla_export::yaml::document::{Entry, Line, Node};
 use flotilla_schema::{Format, Reference, Schema, Strictness};
 use flotilla_types::SubjectName;
+use flotilla_types::file::FileKind;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 pub(super) struct Subject {
     at: Line,
@@ -42,11 +46,13 @@ struct Version {
 type Registry = BTreeMap<VersionKey, Version>;
 
 impl Subject {
-    pub(super) fn parse(entry: &Entry) -> Result<Self> {
+    /// The paths of schemas are relative to `directory`.
+    pub(super) fn parse(entry: &Entry, directory: &Path) -> Result<Self> {
         let (at, name) = (entry.at, entry.key.clone());
         SubjectName::new(&name).map_err(|why| invalid(at, why))?;
         let object = Object::new(&entry.value, &["compatibility", "owner", "description", "versions"])?;
-        let versions = object.list("versions")?.iter().map(Version::parse).collect::<Result<Vec<_>>>()?;
+        let versions = object.list("versions")?.iter().map(|node| Version::parse(node, directory));
+        let versions = versions.collect::<Result<Vec<_>>>()?;
         let (owner, description) = (object.text("owner")?, object.text("description")?);
         let compatibility = object.optional("compatibility", str::parse)?;
         Ok(Self { at, name, compatibility, owner, description, given: object.given(), versions })
@@ -58,8 +64,8 @@ impl Subject {
 }
 
 impl Version {
-    fn parse(node: &Node) -> Result<Self> {
-        let object = Object::new(node, &["format", "definition", "references", "labels"])?;
+    fn parse(node: &Node, directory: &Path) -> Result<Self> {
+        let object = Object::new(node, &["format", "definition", "file", "references", "labels"])?;
         let format = |text: &str| Format::from_name(text).ok_or("expected json-schema, protobuf or avro");
         let key = |text: &str| {
             let key = text
@@ -68,10 +74,24 @@ impl Version {
             key.ok_or("expected SUBJECT@VERSION, such as money@1")
         };
         let reference = |entry: &Entry| Ok((entry.key.clone(), parsed(&entry.key, &entry.value, key)?));
+        let (format, definition) = match (object.node("definition"), object.node("file")) {
+            (Some(_), None) => (object.required("format", format)?, object.text("definition")?),
+            (None, Some(Node { at, .. })) => {
+                let file = directory.join(path(object.text("file")?));
+                let failed = |why: &str| invalid(*at, format!("{}: {why}", file.display()));
+                let format = object.optional("format", format)?.or_else(|| detect_format(&file));
+                (
+                    format
+                        .ok_or_else(|| failed("the extension is not .json, .proto or .avsc; set `format`"))?,
+                    FileKind::SCHEMA.read_text(&file).map_err(|why| failed(&why))?,
+                )
+            }
+            _ => return Err(invalid(node.at, "a version has either a `definition` or a `file`")),
+        };
         Ok(Self {
             at: node.at,
-            format: Some(object.required("format", format)?),
-            definition: object.required("definition", str::parse)?,
+            format: Some(format),
+            definition,
             references: object.entries("references")?.map(reference).collect::<Result<_>>()?,
             labels: object.labels()?,
         })

@@ -4,11 +4,11 @@ use crate::exit::{Failed, is_not_found};
 use crate::session::Session;
 use flotilla_client::admin::{Compatibility, RegisteredSchema, Subject, TopicDescription};
 use flotilla_client::queue::admin::{QueueGroup, QueueSettings, Schedule};
-use flotilla_client::{Admin, Error, Token};
+use flotilla_client::{Admin, Client, Error, Token};
 use flotilla_types::access::{Acl, Effect};
 use flotilla_types::file::FileKind;
 use flotilla_types::quota::QuotaEntry;
-use flotilla_types::{Permission, Reason, ResourceClass, token};
+use flotilla_types::{ClusterId, Permission, Reason, ResourceClass, token};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +28,8 @@ pub(super) struct State {
     pub compatibility: Option<Compatibility>,
     /// The error is the denial for a caller who is not an administrator.
     pub security: Result<Security, Error>,
+    /// Whether the cluster was created with `flotilla-server --dev`.
+    pub is_development: bool,
 }
 
 pub(super) struct Security {
@@ -45,7 +47,8 @@ pub(super) enum Caller {
 }
 
 impl State {
-    pub(super) async fn load(session: &Session, admin: &Admin) -> Result<Self, Failed> {
+    pub(super) async fn load(session: &Session, client: &Client) -> Result<Self, Failed> {
+        let admin = &client.admin();
         let security = match tokio::try_join!(admin.acls(None), admin.quota_entries()) {
             Err(error) if is_denied(&error) => Err(error),
             result => {
@@ -77,6 +80,7 @@ impl State {
             last_versions: numbers.into_iter().collect(),
             compatibility,
             security,
+            is_development: client.cluster_id().parse().is_ok_and(|id| ClusterId(id).is_development()),
         })
     }
 

@@ -1,13 +1,15 @@
 //! Files that are accepted, and the line that the error of an invalid one names.
 
 use super::file::File;
+use super::queues::Queue;
 use super::reader::{entries, text};
 use crate::escape::yaml;
+use crate::record_filter::FilterArgs;
 use flotilla_export::yaml::document;
 use std::collections::BTreeMap;
 
 fn error_of(bytes: &[u8]) -> Option<String> {
-    File::decode("f", bytes).and_then(|file| file.parse()).err().map(|failed| failed.to_string())
+    File::decode("f", bytes).and_then(|file| file.parse(0)).err().map(|failed| failed.to_string())
 }
 
 #[test]
@@ -31,6 +33,16 @@ fn an_error_names_its_line() {
         ("queues:\n  q:\n    unique: no", 3, "true or false"),
         ("queues:\n  q:\n    filter: key =", 3, "filter is"),
         ("queues:\n  q:\n    topics: [a, null]", 3, "quote the text null"),
+        ("queues:\n  q:\n    topics: [a]\n    partitions: 2", 2, "cannot be used with `topics`"),
+        ("queues:\n  q:\n    start: noon", 3, "start is \"noon\""),
+        ("queues:\n  q:\n    route: []", 3, "the list of routes is empty"),
+        ("queues:\n  q:\n    route: [a, [b]]", 3, "expected a single value"),
+        ("queues:\n  q:\n    workers: a", 3, "expected a list"),
+        ("topics:\n  t:\n    senders:\n    - a\n    - ''", 5, "not a valid principal"),
+        ("schemas:\n  s:\n    versions:\n    - {format: avro}", 4, "either a `definition` or a `file`"),
+        ("schemas:\n  s:\n    versions:\n    - {definition: a, file: a.avsc}", 4, "either a `definition`"),
+        ("schemas:\n  s:\n    versions:\n    - file: a.txt", 4, "a.txt: the extension"),
+        ("schemas:\n  s:\n    versions:\n    - file: missing.proto", 4, "missing.proto: No such file"),
         ("topics:\n  a: &a\n    retention: 6M", 3, "write 6m for minutes"),
         ("queues:\n  q: &q\n    lease: 1m\ntopics:\n  t:\n    <<: *q", 3, "unknown key \"lease\""),
         ("schedules:\n  s:\n    topic: t\n    every: 1h\n    value: {\"a\": 1}", 5, "quote text"),
@@ -55,6 +67,78 @@ fn a_file_is_read_as_editors_save_it() {
     for (variant, bytes) in crate::saved_files::saved_variants(content) {
         assert_eq!(error_of(&bytes), None, "{variant}");
     }
+}
+
+#[test]
+fn a_route_is_the_filter_that_the_commands_create() {
+    let filter = |keys: &str| {
+        let root = document::parse(&format!("q: {{{keys}}}")).unwrap();
+        Queue::parse(&entries(&root).unwrap()[0], 0).unwrap().get("filter").map(str::to_owned)
+    };
+    for (keys, routes, expression) in [
+        ("route: eu.#", "eu.#", None),
+        ("route: [b.*, a], filter: none", "a b.*", None),
+        ("route: a, filter: 'key == \"k\"'", "a", Some("key == \"k\"")),
+    ] {
+        let routes = routes.split(' ').map(str::to_owned).collect();
+        let flags =
+            FilterArgs { routes, expression: expression.map(str::to_owned) }.filter().unwrap().unwrap();
+        assert_eq!(filter(keys).as_deref(), Some(flags.as_str()), "{keys}");
+    }
+}
+
+#[test]
+fn workers_and_senders_get_only_the_access_that_they_need() {
+    for (content, expected) in [
+        ("queues: {q: {workers: [], senders: null}}", ""),
+        ("queues: {q: {workers: [w]}}", "w group:q read; w topic:q read"),
+        ("queues: {q: {topics: [a, b], workers: ['*']}}", "* group:q read; * topic:a read; * topic:b read"),
+        ("queues: {q: {topics: [a], senders: [s]}}", "s group:q describe; s topic:a write"),
+        ("queues: {q: {topics: [a, q], senders: [s]}}", "s group:q describe; s topic:q write"),
+        ("queues: {q: {workers: [p], senders: [p]}}", "p group:q describe+read; p topic:q read+write"),
+        ("topics: {t: {senders: [r, s]}}", "r topic:t write; s topic:t write"),
+        (
+            "queues: {q: {topics: [a], dead_letter_topic: dead}, other: , dead: {workers: [w]}}",
+            "w group:dead read; w topic:a read; w topic:dead read",
+        ),
+        (
+            "queues: {q: {topics: [a, b], senders: [s]}}",
+            "queue q has several topics; list the senders under one of them",
+        ),
+        (
+            "queues: {'q*': {topics: [a], workers: [w]}}",
+            "an ACL for group:q* would apply to all names with that prefix",
+        ),
+    ] {
+        let definitions = File::decode("f", content.as_bytes()).unwrap().parse(0).unwrap();
+        let topics_of = |queue: &Queue| {
+            if queue.topics.is_empty() { [queue.name.clone()].into() } else { queue.topics.clone() }
+        };
+        let mut found = Vec::new();
+        match definitions.grants(topics_of) {
+            Ok(grants) => {
+                for ((principal, resource), (_, operations)) in grants.allowed {
+                    let mut names = operations.names();
+                    names.sort_unstable();
+                    found.push(format!("{principal} {resource} {}", names.join("+")));
+                }
+            }
+            Err(problem) => found.push(problem.failed.to_string()),
+        }
+        found.sort();
+        assert_eq!(found.join("; "), expected, "{content}");
+    }
+}
+
+#[test]
+fn a_schema_is_found_relative_to_the_file() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join("schemas")).unwrap();
+    std::fs::write(directory.path().join("schemas/order.AVSC"), "\"int\"").unwrap();
+    let content = "schemas: {order: {versions: [{file: schemas/order.AVSC}]}}";
+    let name = directory.path().join("shop.yaml").display().to_string();
+    assert!(File::decode(&name, content.as_bytes()).unwrap().parse(0).is_ok());
+    assert!(error_of(content.as_bytes()).unwrap().contains("No such file"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The section `topics`.
 
 use super::plan::{Fields, Plan, Step};
-use super::reader::{Keys, Object, Result, Section, invalid, refused};
+use super::reader::{Keys, Object, Principals, Result, Section, invalid, refused};
 use super::state::State;
 use crate::queue::fields::count;
 use flotilla_client::admin::{Change, EffectKind, TopicDescription};
@@ -21,6 +21,7 @@ pub(super) struct Topic {
     pub partitions: Option<u32>,
     replication_factor: Option<u32>,
     pub settings: TopicSettings,
+    pub senders: Option<Principals>,
     given: Keys,
     labels: Labels,
 }
@@ -32,7 +33,7 @@ impl Topic {
     }
 
     pub(super) fn parse(entry: &Entry) -> Result<Self> {
-        let keys = ["partitions", "replication_factor", "labels"].into_iter();
+        let keys = ["partitions", "replication_factor", "labels", "senders"].into_iter();
         let object =
             Object::new(&entry.value, &keys.chain(SETTINGS.iter().map(|s| s.name)).collect::<Vec<_>>())?;
         let mut topic = Self {
@@ -40,6 +41,7 @@ impl Topic {
             replication_factor: object
                 .optional("replication_factor", |text| count(text, limits::REPLICATION_MAX))?,
             labels: object.labels()?,
+            senders: object.principals("senders")?,
             given: object.given(),
             ..Self::with_defaults(entry.at, &entry.key)?
         };
@@ -52,7 +54,7 @@ impl Topic {
         Ok(topic)
     }
 
-    fn of(described: &TopicDescription) -> Self {
+    pub(super) fn of(described: &TopicDescription) -> Self {
         let topic = &described.topic;
         Self {
             name: topic.topic.clone(),
@@ -78,7 +80,7 @@ impl Topic {
     }
 
     /// Omits the settings without an effect, some of which a new topic would refuse.
-    fn fields(&self) -> Fields {
+    pub(super) fn fields(&self) -> Fields {
         let (cleanup, schema_subject) = (self.settings.cleanup, self.settings.schema_subject.clone());
         let implied = TopicSettings { cleanup, schema_subject, ..TopicSettings::default() }.with_defaults();
         let mut fields = Fields::default()
@@ -158,7 +160,14 @@ pub(super) async fn plan(
             && nodes.len() < new as usize
         {
             let why = format!("replication_factor {new} exceeds the number of nodes, {}", nodes.len());
-            return Err(invalid(topic.at, format!("topic {}: {why}", topic.name)));
+            if !state.is_development {
+                return Err(invalid(topic.at, format!("topic {}: {why}", topic.name)));
+            }
+            plan.warnings.push(format!(
+                "topic {}: {why}; it is lowered, because the node runs with --dev",
+                topic.name
+            ));
+            topic.replication_factor = Some(nodes.len() as u32);
         }
         (topic.partitions, topic.replication_factor) =
             (topic.partitions.or(partitions), topic.replication_factor.or(factor));
