@@ -53,14 +53,16 @@ class Subject:
         return Meter(self.server.pids, self.server.directory)
 
     @contextmanager
-    def topic(self, partitions: int, workers: object = 0) -> Iterator[tuple[str, list[int]]]:
+    def topic(self, partitions: int, workers: object = 0, routes: object = 0) -> Iterator[tuple[str, list[int]]]:
         """Yields the name of a new topic, and the index of each partition's leader."""
         if isinstance(self.server, Cluster):
             with self.server.temporary_topic(partitions) as topic:
+                for route in (f"r{number}" for number in range(int(str(routes)))):
+                    self.server.flotilla("queue", "create", topic, "-g", f"workers-of-{topic}-{route}", "--route", route)
                 yield topic, [node_id - 1 for node_id in self.server.leader_ids(topic)]
             return
         topic = f"load{next(_topic_numbers)}"
-        request = partial(tools.probe, self.driver, self.addresses, topic=topic, parts=partitions)
+        request = partial(tools.probe, self.driver, self.addresses, topic=topic, parts=partitions, routes=routes)
         request(mode="create", workers=workers, **self.topic_flags)
         leaders: list[int] = []
 
@@ -76,7 +78,7 @@ class Subject:
     @contextmanager
     def load(self, partitions: int, **flags: object) -> Iterator[tools.Load]:
         """A probe with a new topic."""
-        with self.topic(partitions, flags.get("workers", 0)) as (topic, leaders):
+        with self.topic(partitions, flags.get("workers", 0), flags.get("routes", 0)) as (topic, leaders):
             if flags.get("mode") == "unbatched" and "workers" not in flags and self.driver in ("flotilla", "nats"):
                 addresses = {partition: self.addresses[n] for partition, n in enumerate(leaders)}
                 flags |= tools.event_loop(addresses, int(str(flags["producers"])))

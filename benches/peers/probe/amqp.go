@@ -1,4 +1,5 @@
 // The driver for RabbitMQ. Each partition is a quorum queue, and a client connects to its leader.
+// With routes, it is a topic exchange with one such queue for each route.
 
 package main
 
@@ -47,9 +48,9 @@ func (c *amqpClient) channel(part int) *amqp.Channel {
 	return c.channels[part]
 }
 
-func (c *amqpClient) deliveries(part, prefetch int) <-chan amqp.Delivery {
+func (c *amqpClient) deliveries(part int, route string, prefetch int) <-chan amqp.Delivery {
 	die(c.channel(part).Qos(prefetch, 0, false))
-	deliveries, err := c.channel(part).Consume(partName(part), "", false, false, false, false, nil)
+	deliveries, err := c.channel(part).Consume(routed(partName(part), "-", route), "", false, false, false, false, nil)
 	die(err)
 	return deliveries
 }
@@ -65,8 +66,18 @@ func (d *amqpDriver) Create() error {
 	defer client.close()
 	settings := amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": replicas, "x-queue-leader-locator": "client-local"}
 	for part := range *parts {
-		if _, err := client.channel(part).QueueDeclare(partName(part), true, false, false, false, settings); err != nil {
-			return err
+		channel, exchange := client.channel(part), partName(part)
+		if *routeCount > 0 {
+			die(channel.ExchangeDeclare(exchange, amqp.ExchangeTopic, true, false, false, false, nil))
+		}
+		for _, route := range allRoutes() {
+			queue, err := channel.QueueDeclare(routed(exchange, "-", route), true, false, false, false, settings)
+			if err == nil && route != "" {
+				err = channel.QueueBind(queue.Name, route, exchange, false, nil)
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -76,8 +87,13 @@ func (d *amqpDriver) Drop() error {
 	client := d.client()
 	defer client.close()
 	for part := range *parts {
-		if _, err := client.channel(part).QueueDelete(partName(part), false, false, false); err != nil {
-			return err
+		for _, route := range allRoutes() {
+			if _, err := client.channel(part).QueueDelete(routed(partName(part), "-", route), false, false, false); err != nil {
+				return err
+			}
+		}
+		if *routeCount > 0 {
+			die(client.channel(part).ExchangeDelete(partName(part), false, false))
 		}
 	}
 	return nil
@@ -96,7 +112,11 @@ func (d *amqpDriver) Producer(bool) (Producer, error) { return d.client(), nil }
 
 func (c *amqpClient) Send(part int, value []byte, done func(error)) {
 	message := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: value}
-	confirmation, err := c.channel(part).PublishWithDeferredConfirm("", partName(part), false, false, message)
+	exchange, key := "", partName(part)
+	if route := routeOf(value); route != "" {
+		exchange, key = key, route
+	}
+	confirmation, err := c.channel(part).PublishWithDeferredConfirm(exchange, key, false, false, message)
 	die(err)
 	go func() {
 		if confirmation.Wait() {
@@ -113,7 +133,7 @@ func (d *amqpDriver) Consume(ctx context.Context, _ []int64, handle Handler) err
 	defer client.close()
 	var consumers sync.WaitGroup
 	for part := range *parts {
-		deliveries := client.deliveries(part, amqpPrefetch)
+		deliveries := client.deliveries(part, "", amqpPrefetch)
 		consumers.Go(func() {
 			for unacknowledged, last := 0, (amqp.Delivery{}); ctx.Err() == nil; {
 				select {
@@ -134,10 +154,10 @@ func (d *amqpDriver) Consume(ctx context.Context, _ []int64, handle Handler) err
 }
 
 // Work acknowledges the records that have arrived together with one request, as Flotilla's worker does.
-func (d *amqpDriver) Work(delivered, done func([]byte)) error {
+func (d *amqpDriver) Work(route string, delivered, done func([]byte)) error {
 	client := d.client()
 	for part := range *parts {
-		deliveries := client.deliveries(part, *held)
+		deliveries := client.deliveries(part, route, *held)
 		go func() {
 			for first := range deliveries {
 				batch := gather(first, deliveries, *held)

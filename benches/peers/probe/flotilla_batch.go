@@ -38,13 +38,19 @@ func checksum(b *pb.RecordBatch, body []byte) uint32 {
 	return crc32.Update(crc32.Checksum(f[:], castagnoli), castagnoli, body)
 }
 
-// appendRecord adds a record with this value to a serialised Records.
+// appendRecord adds a record with this value and its routing key to a serialised Records.
 func appendRecord(body, value []byte) []byte {
-	n := protowire.SizeTag(4) + protowire.SizeBytes(len(value))
+	var headers []byte
+	if route := routeOf(value); route != "" {
+		header := protowire.AppendString(protowire.AppendTag(nil, 1, protowire.BytesType), "routing-key")
+		header = protowire.AppendString(protowire.AppendTag(header, 2, protowire.BytesType), route)
+		headers = protowire.AppendBytes(protowire.AppendTag(nil, 5, protowire.BytesType), header)
+	}
+	n := protowire.SizeTag(4) + protowire.SizeBytes(len(value)) + len(headers)
 	body = protowire.AppendTag(body, 1, protowire.BytesType)
 	body = protowire.AppendVarint(body, uint64(n))
 	body = protowire.AppendTag(body, 4, protowire.BytesType)
-	return protowire.AppendBytes(body, value)
+	return append(protowire.AppendBytes(body, value), headers...)
 }
 
 // eachValue verifies the checksum of a fetched batch and calls f with the values of its records from the

@@ -73,7 +73,7 @@ func (d *httpDriver) Consume(context.Context, []int64, Handler) error {
 	return errors.New("records are only verified by workers")
 }
 
-func (d *httpDriver) Work(delivered, done func([]byte)) error {
+func (d *httpDriver) Work(_ string, delivered, done func([]byte)) error {
 	client := d.client()
 	go func() {
 		for {

@@ -13,12 +13,12 @@ import (
 type receiveStream = grpc.BidiStreamingClient[pb.ReceiveRequest, pb.ReceiveResponse]
 
 // Work opens one Queue.Receive stream per partition. It does not follow leader changes.
-func (d *flotillaDriver) Work(delivered, done func([]byte)) error {
-	r, member := d.routes(*topic), newUUID()
+func (d *flotillaDriver) Work(route string, delivered, done func([]byte)) error {
+	r, member, group := d.routes(*topic), newUUID(), routed("workers-of-"+*topic, "-", route)
 	opening, cancel := context.WithTimeout(r.ctx, stallTimeout)
 	defer cancel()
 	for part := range *parts {
-		open := &pb.ReceiveRequest_Open{GroupId: "workers-of-" + *topic, MemberId: member, ReportGroup: true,
+		open := &pb.ReceiveRequest_Open{GroupId: group, MemberId: member, ReportGroup: true,
 			Partitions: []*pb.TopicPartition{{Topic: *topic, Partition: int32(part)}}, Credit: &pb.Credit{Records: int64(*held)}}
 		var stream receiveStream
 		err := r.at(opening, part, func(_ context.Context, cc *grpc.ClientConn, _ *pb.Leader) (err error) {
@@ -34,13 +34,13 @@ func (d *flotillaDriver) Work(delivered, done func([]byte)) error {
 		if err != nil {
 			return err
 		}
-		go func() { die(acknowledgeAll(stream, *held, delivered, done)) }()
+		go func() { die(acknowledgeAll(stream, group, *held, delivered, done)) }()
 	}
 	return nil
 }
 
 // acknowledgeAll settles the deliveries until the stream fails.
-func acknowledgeAll(stream receiveStream, held int, delivered, done func([]byte)) error {
+func acknowledgeAll(stream receiveStream, group string, held int, delivered, done func([]byte)) error {
 	var unconfirmed [][]byte
 	usedCredit := 0
 	for {
@@ -48,7 +48,7 @@ func acknowledgeAll(stream receiveStream, held int, delivered, done func([]byte)
 		if err != nil {
 			return err
 		}
-		settle := &pb.SettleRequest{GroupId: "workers-of-" + *topic}
+		settle := &pb.SettleRequest{GroupId: group}
 		for _, delivery := range response.GetDeliveries().GetDeliveries() {
 			delivered(delivery.Record.Value)
 			unconfirmed = append(unconfirmed, delivery.Record.Value)

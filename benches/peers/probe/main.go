@@ -62,6 +62,7 @@ var (
 	leaders    = flag.String("leaders", "", "comma-separated PARTITION=ADDRESS, which selects the event loop (unbatched, idle)")
 	rate       = flag.Int("rate", 100, "records per second (paced)")
 	workers    = flag.Int("workers", 0, "number of queue workers, which complete the records")
+	routeCount = flag.Int("routes", 0, "number of queues that each select one routing key (flotilla, nats, amqp)")
 	held       = flag.Int("held", 40, "maximum records that a worker has and has not yet acknowledged; the size of a batch (cycle)")
 	until      = flag.String("until", "ack", "the event at a worker that completes a record: delivery or ack")
 	failover   = flag.Bool("failover", false, "retry after errors and after a short timeout")
@@ -79,7 +80,7 @@ func main() {
 	driver, isKnown := map[string]Driver{"flotilla": &flotillaDriver{addresses}, "kafka": &kafkaDriver{addresses},
 		"nats": &natsDriver{addresses}, "amqp": &amqpDriver{addresses: addresses},
 		"http": &httpDriver{addresses: addresses}, "sqs": &httpDriver{addresses: addresses}, "floor": nil}[*driverName]
-	if !isKnown || *size < headerBytes || min(*parts, *window, *producers, *rate) < 1 {
+	if !isKnown || *size < headerBytes || min(*parts, *window, *producers, *rate) < 1 || *routeCount < 0 {
 		die(fmt.Errorf("unknown driver, or a number is too small; see -help"))
 	}
 	switch *mode {

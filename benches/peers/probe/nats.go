@@ -1,4 +1,4 @@
-// The driver for NATS JetStream. Each partition is a stream with one subject.
+// The driver for NATS JetStream. Each partition is a stream with one subject, or with one for each route.
 
 package main
 
@@ -38,6 +38,9 @@ func (d *natsDriver) Create() error {
 	for part := range *parts {
 		config := jetstream.StreamConfig{Name: partName(part), Subjects: []string{partName(part)}, Replicas: replicas,
 			Storage: jetstream.FileStorage, AllowBatchPublish: true}
+		if *routeCount > 0 {
+			config.Subjects[0] += ".*"
+		}
 		if *workers > 0 {
 			config.Retention = jetstream.WorkQueuePolicy
 		}
@@ -106,7 +109,7 @@ func (d *natsDriver) Producer(batching bool) (Producer, error) {
 }
 
 func (p natsProducer) Send(part int, value []byte, done func(error)) {
-	future, err := p[part%len(p)].PublishAsync(partName(part), value, jetstream.WithRetryAttempts(0))
+	future, err := p[part%len(p)].PublishAsync(subjectOf(partName(part), value), value, jetstream.WithRetryAttempts(0))
 	if err != nil {
 		done(err)
 		return
@@ -133,7 +136,9 @@ func (p natsBatchProducer) Send(part int, value []byte, done func(error)) {
 	p[part] <- natsRecord{value, done}
 }
 
-func publishBatches(js jetstream.JetStream, subject string, waiting chan natsRecord) {
+func subjectOf(stream string, value []byte) string { return routed(stream, ".", routeOf(value)) }
+
+func publishBatches(js jetstream.JetStream, stream string, waiting chan natsRecord) {
 	for first := range waiting {
 		batch := gather(first, waiting, natsBatchRecords)
 		last := len(batch) - 1
@@ -141,10 +146,10 @@ func publishBatches(js jetstream.JetStream, subject string, waiting chan natsRec
 		publisher, err := jetstreamext.NewFastPublisher(js, jetstreamext.FastPublishFlowControl{Flow: natsBatchRecords, MaxOutstandingAcks: 1000})
 		die(err)
 		for _, record := range batch[:last] {
-			_, err = publisher.Add(subject, record.value)
+			_, err = publisher.Add(subjectOf(stream, record.value), record.value)
 			die(err)
 		}
-		_, err = publisher.Commit(context.Background(), subject, batch[last].value)
+		_, err = publisher.Commit(context.Background(), subjectOf(stream, batch[last].value), batch[last].value)
 		for _, record := range batch {
 			record.done(err)
 		}
@@ -204,12 +209,16 @@ func orderedConsumer(ctx context.Context, js jetstream.JetStream, part int, posi
 	}
 }
 
-// atConsumerLeader returns a stream's shared consumer, on a new connection to the node that leads it.
-func (d *natsDriver) atConsumerLeader(ctx context.Context, part int) (jetstream.Consumer, error) {
+// atConsumerLeader returns the shared consumer of a stream's route, on a new connection to the node that leads it.
+func (d *natsDriver) atConsumerLeader(ctx context.Context, part int, route string) (jetstream.Consumer, error) {
 	js := d.connect()
 	defer js.Conn().Close()
 	// An acknowledgement in flight does not delay the worker's next job.
-	config := jetstream.ConsumerConfig{Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: 2 * *workers * *held}
+	config := jetstream.ConsumerConfig{Durable: routed("workers", "-", route), AckPolicy: jetstream.AckExplicitPolicy,
+		MaxAckPending: 2 * *workers * *held}
+	if route != "" {
+		config.FilterSubject = routed(partName(part), ".", route)
+	}
 	consumer, err := js.CreateOrUpdateConsumer(ctx, partName(part), config)
 	if err != nil {
 		return nil, err
@@ -222,10 +231,10 @@ func (d *natsDriver) atConsumerLeader(ctx context.Context, part int) (jetstream.
 }
 
 // Work sends its acknowledgements concurrently, and the server confirms each.
-func (d *natsDriver) Work(delivered, done func([]byte)) error {
+func (d *natsDriver) Work(route string, delivered, done func([]byte)) error {
 	ctx := context.Background()
 	for part := range *parts {
-		consumer, err := d.atConsumerLeader(ctx, part)
+		consumer, err := d.atConsumerLeader(ctx, part, route)
 		if err != nil {
 			return err
 		}

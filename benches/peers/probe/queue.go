@@ -10,9 +10,9 @@ import (
 
 // A Queue delivers each record to one worker at a time, until one has acknowledged it.
 type Queue interface {
-	// Work starts a worker with its own connection. It calls delivered when the worker has a record, and done when the
-	// server has confirmed its acknowledgement or, if the protocol has no confirmation, once that is sent.
-	Work(delivered, done func(value []byte)) error
+	// Work starts a worker of a route's queue, with its own connection. It calls delivered when the worker has a record, and
+	// done when the server has confirmed its acknowledgement or, if the protocol has no confirmation, once that is sent.
+	Work(route string, delivered, done func(value []byte)) error
 }
 
 // pendingJobs has the callback of each job until the event that -until names.
@@ -41,8 +41,9 @@ func (p *pendingJobs) start(queue Queue) {
 	} else if *until != "ack" {
 		die(fmt.Errorf("-until is %q, expected delivery or ack", *until))
 	}
-	for range *workers {
-		die(queue.Work(delivered, done))
+	for number := range uint64(*workers) {
+		route := routeAt(number)
+		die(queue.Work(route, onlyRoute(route, delivered), done))
 	}
 }
 
