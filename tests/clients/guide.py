@@ -51,7 +51,7 @@ class Session:
     def _execute(self, block: str) -> tuple[bool, str]:
         assert self._shell.stdin and self._shell.stdout
         (self._directory / "block.sh").write_text(block)
-        self._shell.stdin.write('failed=; . ./block.sh < /dev/null > block.log 2>&1; echo "$failed"\n')
+        self._shell.stdin.write('failed=; . "$session/block.sh" < /dev/null > "$session/block.log" 2>&1; echo "$failed"\n')
         self._shell.stdin.flush()
         succeeded = self._shell.stdout.readline() == "\n"
         assert self._shell.poll() is None, "the shell has exited"
@@ -68,7 +68,7 @@ def start_session(directory: Path, environment: Mapping[str, str], commands: lis
     ) as shell:
         try:
             assert shell.stdin
-            shell.stdin.write("set -o pipefail; trap failed=1 ERR\n")
+            shell.stdin.write("session=$PWD; set -o pipefail; trap failed=1 ERR\n")
             yield Session(shell, directory, commands)
         finally:
             os.killpg(shell.pid, signal.SIGKILL)

@@ -3,7 +3,7 @@
 Usage: outbox.py serve DATABASE PORT    stores an order for each POST /CUSTOMER/ITEM
        outbox.py relay DATABASE TOPIC   sends the events; further relays wait as standbys
 
-It needs the package opentelemetry-api, and a system with flock.
+The topic must exist, with a dedup_window of an hour. The program needs the package opentelemetry-api, and a system with flock.
 """
 
 import fcntl
@@ -40,7 +40,7 @@ DEDUP_WINDOW, BUSY_TIMEOUT, POLL_INTERVAL, RETRY_DELAY = 3600, 60, 0.1, 1
 
 def place_order(db: sqlite3.Connection, customer: str, item: str) -> int:
     """Commits an order together with its event, and returns its ID. It works while the cluster is unavailable."""
-    headers: dict[str, str] = {}
+    headers = {"routing-key": "order.placed"}
     propagate.inject(headers)  # The relay does not run in the request's trace.
     with db:  # One transaction.
         [(order,)] = db.execute("INSERT INTO orders (customer, item) VALUES (?, ?) RETURNING id", (customer, item))
@@ -69,8 +69,8 @@ def relay(path: str, topic: str) -> None:
         while True:
             try:
                 with flotilla_client.connect() as client:
-                    # Fails if an existing topic has a shorter window, because it would store duplicates.
-                    client.create_topic(topic, exist_ok=True, dedup_window=DEDUP_WINDOW)
+                    if (client.describe_topic(topic).dedup_window or 0) < DEDUP_WINDOW:
+                        sys.exit(f"topic {topic} would store duplicates; set its dedup_window to at least {DEDUP_WINDOW}s")
                     producer = client.producer()
                     while True:
                         if not send_oldest(db, producer, topic):

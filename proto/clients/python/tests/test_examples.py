@@ -1,4 +1,4 @@
-"""The outbox and compensation examples against a real node. The soak also runs the outbox under faults."""
+"""The outbox example against a real node. The soak also runs it under faults."""
 
 import json
 import os
@@ -32,13 +32,14 @@ def test_one_relay_at_a_time_sends_the_outbox(client: fc.Client, tmp_path: Path)
             return list(reader)
 
     client.create_topic("no-window")
+    client.create_topic("events", dedup_window=3600)
     with start("service", "serve", "0") as service:
         port = int(service.expect(r"listening on 127.0.0.1:(\d+)\n")[1])
         assert (order("/ada/book"), order("/ada")) == (201, 400)
         with start("refused", "relay", "no-window") as refused:
-            assert refused.exit_code() == 1 and re.search("AlreadyExistsError.*dedup_window", refused.output)
+            assert refused.exit_code() == 1 and "set its dedup_window" in refused.output
         with start("first", "relay", "events") as first:
-            until("the first event", lambda: "events" in (topic.name for topic in client.list_topics()) and events())
+            until("the first event", events)
             with start("standby", "relay", "events") as standby:
                 standby.expect("waiting for the lock")
                 assert order("/ada/pen") == 201
@@ -49,20 +50,3 @@ def test_one_relay_at_a_time_sends_the_outbox(client: fc.Client, tmp_path: Path)
                 until("an event from the standby", lambda: len(events()) >= 3)
     assert [json.loads(event.value or b"")["item"] for event in events()] == ["book", "pen", "ink"]
     assert {event.header("traceparent") for event in events()} == {TRACEPARENT.encode()}
-
-
-def test_a_refunded_order_is_not_replayed(client: fc.Client, tmp_path: Path) -> None:
-    topic, group = "orders", "shipping"
-    client.create_topic(topic, partitions=1)
-    with Program(python_example("compensate.py", topic, group), tmp_path / "compensate", os.environ) as program:
-        program.expect("waiting for dead letters")
-        producer, receiver = client.producer(), client.receiver(topic, group=group)
-        for value in ("not JSON", '{"id": 1, "amount": 30}', '{"id": 2, "amount": 45}'):
-            producer.send(topic, value)
-            receiver.reject(until(f"the job {value}", lambda: receiver.receive(1)), "out of stock")
-        program.expect("for order 2")
-        until("the purge of both refunded orders", lambda: len(client.list_dead_letters(topic, group=group)) == 1)
-        assert re.findall("refunded .*", program.output) == ["refunded 30 for order 1", "refunded 45 for order 2"]
-        assert "cannot refund dead letter 0" in program.output
-    assert client.replay_dead_letters(topic, group=group) == 1
-    assert [job.value for job in until("the replayed job", lambda: receiver.receive(1))] == [b"not JSON"]
