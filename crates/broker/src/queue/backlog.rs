@@ -26,6 +26,7 @@ use super::types::request::Side;
 use crate::core::disk::DiskState;
 use crate::core::passes_jobs;
 use flotilla_machine::queue::Command;
+use std::sync::Arc;
 
 /// A command ends once it has this many bytes of copied records.
 const COMMAND_BYTES: usize = 1 << 20;
@@ -51,7 +52,7 @@ impl QueuePartition {
     /// Fills the table until `wanted` records are ready or none are left. Returns the partition's version from before that.
     /// The caller holds the delivery lock.
     #[crate::boxed]
-    pub(super) async fn fill(&self, wanted: (Side, usize)) -> Result<Version, Error> {
+    pub(super) async fn fill(self: &Arc<Self>, wanted: (Side, usize)) -> Result<Version, Error> {
         self.catch_up().await?;
         let (version, mut fill) = {
             let mut state = self.lock();
@@ -74,7 +75,7 @@ impl QueuePartition {
     /// Takes a step of each chore, so that the states of jobs stay correct without a worker. Deliveries wait for at most one
     /// step. Returns whether another call would do more. Cancel safe.
     #[crate::boxed]
-    pub(super) async fn advance(&self) -> Result<bool, Error> {
+    pub(super) async fn advance(self: &Arc<Self>) -> Result<bool, Error> {
         {
             let _delivering = self.lock_backlog().await?;
             let mut state = self.lock();
@@ -93,7 +94,7 @@ impl QueuePartition {
     }
 
     /// Continues while records wait to be parked, because they hold memory, and while reads defer jobs, because that is cheap.
-    async fn do_chore(&self, chore: Chore, conditions: &Conditions) -> Result<bool, Error> {
+    async fn do_chore(self: &Arc<Self>, chore: Chore, conditions: &Conditions) -> Result<bool, Error> {
         for _ in 0..REPEATS_MAX {
             let _delivering = self.lock_backlog().await?;
             let Some(step) = self.lock().next_chore(chore, conditions)? else { return Ok(false) };
@@ -113,13 +114,13 @@ impl QueuePartition {
     }
 
     /// Takes parked dead jobs back, after all others have been stored. Returns whether there were any.
-    pub(super) async fn take_dead(&self) -> Result<bool, Error> {
+    pub(super) async fn take_dead(self: &Arc<Self>) -> Result<bool, Error> {
         let has_dead = self.read_state(|queue| queue.parking().totals().dead > 0)?;
         Ok(has_dead && self.do_chore(Chore::Dead, &Conditions::default()).await?)
     }
 
     #[crate::boxed]
-    async fn run(&self, step: Step) -> Result<Progress, Error> {
+    async fn run(self: &Arc<Self>, step: Step) -> Result<Progress, Error> {
         let progress = match step {
             Step::Read(read) => match self.read_log(&read).await? {
                 Some(_) if matches!(read.purpose, Purpose::Deferred | Purpose::Revisit(_)) => Progress::More,

@@ -5,18 +5,23 @@
 //! | open records, pending dead letters | the replicated state |
 //! | parked jobs | their counters |
 //! | leased, delayed, blocked and expired records in memory | the lease table |
+//! | jobs beyond the limit of their tenant | the lease table and the counters |
 //! | aborted records behind an open transaction | the partition's index |
 //!
-//! An open record that the leader has examined and that is not in the table is available.
+//! An open record that the leader has examined and that is not in the table is available. A job is blocked if others of
+//! its key or its tenant must end first. A pause, `max_in_flight` and `max_rate` apply to the whole group, and change no job's state.
 
 mod aborted;
 mod age;
+mod gauges;
 pub(super) mod states;
+
+pub(super) use gauges::Gauges;
 
 use super::QueueManager;
 use super::partition::read_queue;
 use super::state::State;
-use super::table::Counts;
+use super::table::{Counts, Withheld};
 use super::types::request::is_default;
 use super::types::run::Run;
 use aborted::Aborted;
@@ -39,7 +44,7 @@ pub struct Depth {
     pub acquired: u64,
     /// Waiting for the end of a backoff or delay.
     pub delayed: u64,
-    /// Waiting for an earlier record with the same key.
+    /// Waiting for an earlier record with the same key, or for its tenant to be below `max_in_flight_per_tenant`.
     pub blocked: u64,
     /// Expired or failed, and not yet stored as dead letters.
     pub archiving: u64,
@@ -78,6 +83,7 @@ impl Depth {
 struct LeaderView {
     leased: BTreeSet<Offset>,
     counts: Counts,
+    withheld: Withheld,
     /// The open records from this offset on have not been examined, except for `known_beyond` of them.
     examined_to: Offset,
     known_beyond: u64,
@@ -137,6 +143,7 @@ impl State {
         Some(LeaderView {
             leased: table.leased().collect(),
             counts: table.counts(now),
+            withheld: table.withheld(now),
             examined_to,
             known_beyond: table.records_from(examined_to) as u64,
             revisits: self.backlog.due_revisits(table.cursor(), now).chain(table.deferred.ranges()).collect(),
@@ -162,7 +169,9 @@ fn count(queue: &Queue, view: &LeaderView, (stable, end): Run, aborted: &Aborted
     let acquired = take(view.leased.iter().filter(|offset| !queue.is_closed(**offset)).count() as u64);
     let archiving = take(queue.dead().count() as u64 + parked.dead + parked.expired + counts.expired);
     let delayed = take(parked.delayed + counts.delayed);
-    let blocked = take(parked.blocked + counts.blocked);
+    // Jobs that were parked under other settings may have other tenants.
+    let withheld = view.withheld.total(if view.has_outdated_jobs { 0 } else { parked.ready });
+    let blocked = take(parked.blocked + counts.blocked + withheld);
 
     let unread = open((view.examined_to, stable)).saturating_sub(view.known_beyond);
     let unread = (unread + view.revisits.iter().copied().map(open).sum::<u64>()).min(available);

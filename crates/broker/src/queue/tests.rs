@@ -45,6 +45,7 @@ mod sweeps;
 mod transactions;
 mod unique;
 mod waiting;
+mod waits;
 mod whole;
 mod workers;
 

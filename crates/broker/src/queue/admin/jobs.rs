@@ -1,4 +1,4 @@
-//! Gets, lists, cancels and reschedules the jobs of a queue group, through any node.
+//! Gets, lists, awaits, cancels and reschedules the jobs of a queue group, through any node.
 
 mod change;
 mod excluded;
@@ -7,6 +7,8 @@ mod list;
 mod parked;
 mod selection;
 mod state;
+mod wait;
+mod watch;
 
 pub use change::Cancelled;
 pub(crate) use change::ChangeJobs;
@@ -14,6 +16,9 @@ pub(crate) use expire::ExpiryCursor;
 pub(crate) use list::FindJobs;
 pub use selection::JobSelector;
 pub use state::{Job, JobState};
+pub use wait::{JobAddress, WAIT_JOBS_MAX};
+pub(crate) use watch::WatchJobs;
+pub(in crate::queue) use watch::Watches;
 
 use crate::context::Context;
 use crate::forward::RequestError;

@@ -11,7 +11,7 @@ use crate::queue::depth::states::JobCounts;
 use crate::queue::partition::read_queue;
 use crate::queue::state::outcomes::SideStats;
 use crate::queue::types::error::Error;
-use crate::queue::types::obstacle::Obstacle;
+use crate::queue::types::obstacle::{Obstacle, OpenBreakers};
 use crate::queue::types::request::is_default;
 use flotilla_machine::queue::settings_digest;
 use flotilla_raft::Shard;
@@ -89,6 +89,9 @@ pub struct QueueSummary {
     /// The limit that withholds available records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
+    /// The group's open circuit breakers on the leader's node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub breakers: OpenBreakers,
     /// The retrying jobs that are in their backoff, and those that are due.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) retrying: (u64, u64),
@@ -227,6 +230,7 @@ impl QueueManager {
                 pending_commit: pending_commit(shard, group),
                 is_restoring: self.check_writable(*id).is_err(),
                 obstacle: served.as_ref().and_then(|queue| queue.table().obstacle()),
+                breakers: served.as_ref().map(|queue| queue.table().open_breakers()).unwrap_or_default(),
                 limiter_error,
                 sides: served.as_ref().and_then(|queue| queue.lock().side_stats()),
                 is_polled: served.is_some_and(|queue| queue.lock().is_polled()),

@@ -21,7 +21,7 @@ const FILTERED_RECORDS: usize = 1_024;
 
 impl QueuePartition {
     /// Returns whether more of the range is left, or `None` if it cannot be read now.
-    pub(super) async fn read_log(&self, read: &LogRead) -> Result<Option<bool>, Error> {
+    pub(super) async fn read_log(self: &Arc<Self>, read: &LogRead) -> Result<Option<bool>, Error> {
         let (position, to) = (read.range.0, read.range.1.min(self.version().end));
         let log_start = self.shard.progress().log_start;
         let from = self.read_state(|queue| queue.next_open(position.max(log_start)))?;

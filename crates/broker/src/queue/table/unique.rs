@@ -2,7 +2,7 @@
 
 use super::{State, Table, UniqueKey};
 use flotilla_machine::queue::parked::Fields;
-use flotilla_types::{Offset, TimestampMs};
+use flotilla_types::Offset;
 
 impl Table {
     /// `None` if the group does not skip duplicates, or the record has no key.
@@ -10,17 +10,11 @@ impl Table {
         fields.key.filter(|_| self.settings.is_unique()).map(|key| (key, fields.canary_hash))
     }
 
-    /// The records with this key before `offset` that have yet to be delivered, or delivered again.
-    pub fn waiting_before(
-        &self,
-        key: UniqueKey,
-        offset: Offset,
-        now: TimestampMs,
-    ) -> impl Iterator<Item = Offset> {
-        let earlier = self.unique.range((key, Offset(0))..(key, offset)).map(|(_, offset)| *offset);
-        earlier.filter(move |offset| {
+    /// The records with this key that no worker holds, in log order.
+    pub fn unleased_of(&self, key: UniqueKey) -> impl Iterator<Item = (Offset, Fields)> {
+        self.unique.range((key, Offset(0))..=(key, Offset(u64::MAX))).filter_map(|(_, offset)| {
             let entry = &self.entries[offset];
-            !matches!(entry.state, State::Leased(_)) && !entry.is_expired(now)
+            (!matches!(entry.state, State::Leased(_))).then_some((*offset, entry.fields))
         })
     }
 

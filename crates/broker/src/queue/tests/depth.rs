@@ -3,10 +3,14 @@
 use super::backlogs::Step::{
     self, Aborted, Committed, Delayed, Expiring, FillDisk, Keyed, KeyedExpiring, Lease, Plain, Trim,
 };
-use super::backlogs::{HOUR_MS, by_key, node_after, summary};
+use super::backlogs::{HOUR_MS, append_all, apply, by_key, node_after, summary};
+use super::classes::{acknowledge, header, job};
+use super::filters::set;
+use super::late::change_leader;
 use super::*;
 use crate::groups::ListGroups;
-use crate::telemetry::metrics::{GroupPartitionLabels, QueueDepthLabels};
+use crate::queue::table::WINDOW;
+use crate::telemetry::metrics::{GroupLabel, GroupPartitionLabels, QueueDepthLabels};
 
 const STATES: [&str; 6] = ["available", "acquired", "delayed", "blocked", "archiving", "in_transaction"];
 /// Several sweeps and updates of the metrics, and less than a lease.
@@ -57,12 +61,7 @@ async fn every_report_of_the_depth_is_what_a_worker_would_get() {
 
         // The metrics come first, because a request for statistics reads the backlog itself.
         let (name, topic_name) = (group().to_string(), topic().to_string());
-        let gauges = STATES.map(|state| {
-            let labels =
-                QueueDepthLabels { group: name.clone(), topic: topic_name.clone(), partition: 0, state };
-            broker.metrics().queue_depth.get_or_create(&labels).get() as u64
-        });
-        assert_eq!(gauges, expected, "metrics after {steps:?}");
+        assert_eq!(gauges(broker).0, expected, "metrics after {steps:?}");
         let labels = GroupPartitionLabels { group: name, topic: topic_name, partition: 0 };
         let age = broker.metrics().queue_oldest_age_seconds.get_or_create(&labels).get();
         assert_eq!(age > 5.0, total > expected[2], "age {age} after {steps:?}");
@@ -102,4 +101,104 @@ async fn a_partition_without_the_group_counts_no_aborted_record_and_reports_the_
     let found = stats.remove(0).summary.unwrap();
     assert_eq!((counts(&found.depth), found.depth.unscanned), ([2, 0, 0, 0, 0, 1], 2));
     assert_eq!(found.transaction, None, "only an existing group reveals a transactional id");
+}
+
+/// The gauge of each state, and that of the runnable jobs.
+fn gauges(broker: &Broker) -> ([u64; 6], u64) {
+    let (name, metrics) = (group().to_string(), broker.metrics());
+    let by_state = STATES.map(|state| {
+        let labels =
+            QueueDepthLabels { group: name.clone(), topic: topic().to_string(), partition: 0, state };
+        metrics.queue_depth.get_or_create(&labels).get() as u64
+    });
+    (by_state, metrics.queue_runnable.get_or_create(&GroupLabel { group: name }).get() as u64)
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_beyond_the_limit_of_their_tenant_are_blocked() {
+    const DEEP: usize = 3 * WINDOW;
+    // The jobs of each tenant, the limit, the leased jobs, and the available ones.
+    let cases: [(&[usize], u32, u32, u64); 7] = [
+        (&[500], 2, 0, 2),
+        (&[500], 2, 1, 1),
+        (&[500], 2, 2, 0),
+        (&[500, 1, 3], 2, 0, 5),
+        (&[DEEP], 2, 0, 2),
+        (&[DEEP, 1, 500], 3, 2, 5),
+        (&[5, 5], 10, 0, 10),
+    ];
+    for ((tenants, limit, leased, available), has_new_leader) in
+        cases.into_iter().flat_map(|case| [(case, false), (case, true)])
+    {
+        let case =
+            format!("{tenants:?} with a limit of {limit}, {leased} leased, new leader: {has_new_leader}");
+        let node = node_after(Policy { lease_ms: 3_600_000, ..Policy::default() }, &[]).await;
+        let broker = &node.broker;
+        set(broker, Setting::FairBy(header("tenant"))).await;
+        set(broker, Setting::MaxInFlightPerTenant(Some(limit))).await;
+        for (tenant, jobs) in tenants.iter().enumerate() {
+            append_all(&node, &vec![job("", &tenant.to_string()); *jobs]).await;
+        }
+        if leased > 0 {
+            assert_eq!(take(broker, leased).await.len(), leased as usize);
+        }
+        tokio::time::sleep(UNATTENDED).await;
+        if has_new_leader {
+            change_leader(&node).await;
+            tokio::time::sleep(UNATTENDED).await;
+        }
+
+        let (leased, total) = (u64::from(leased), tenants.iter().sum::<usize>() as u64);
+        let expected = [available, leased, 0, total - leased - available, 0, 0];
+        assert_eq!(gauges(broker), (expected, available + leased), "{case}");
+        let found = summary(broker).await;
+        assert_eq!((counts(&found.depth), found.jobs().waiting), (expected, total - leased), "{case}");
+        assert_eq!(take_now(broker).await.len() as u64, available, "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_runnable_jobs_are_those_that_enough_workers_would_hold() {
+    let two_at_a_time = || Policy { max_in_flight: 2, ..Policy::default() };
+    for (policy, steps, available, runnable) in [
+        (Policy::default(), vec![Plain(5), Lease, Delayed(3, HOUR_MS)], 4, 5),
+        (by_key(), vec![Keyed(5)], 1, 1),
+        (two_at_a_time(), vec![Plain(5)], 5, 2),
+        (two_at_a_time(), vec![Plain(5), Lease], 4, 2),
+        (Policy::default(), vec![Plain(5), Lease, Step::Pause], 4, 1),
+    ] {
+        let node = node_after(policy, &steps).await;
+        tokio::time::sleep(UNATTENDED).await;
+        let (by_state, found) = gauges(&node.broker);
+        assert_eq!((by_state[0], found), (available, runnable), "{steps:?}");
+        assert_eq!(by_state[1] + take_now(&node.broker).await.len() as u64, runnable, "{steps:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gauge_shows_whether_a_queue_is_failing() {
+    // A success, a failure and a pause are written as +, - and P.
+    for (events, is_failing) in
+        [("", false), ("+--", false), ("+---", true), ("---+", false), ("+---P", false)]
+    {
+        let node = node_after(Policy::default(), &[Plain(4)]).await;
+        let broker = &node.broker;
+        for event in events.chars() {
+            match event {
+                '+' => acknowledge(broker, &take(broker, 1).await).await,
+                '-' => {
+                    let failure =
+                        Settlement { delay: Some(SOON), ..says(&take(broker, 1).await[0], Outcome::Retry) };
+                    assert_eq!(settle(broker, failure).await, None);
+                }
+                _ => apply(&node, Step::Pause).await,
+            }
+        }
+        tokio::time::sleep(UNATTENDED).await;
+        let gauge =
+            broker.metrics().queue_failing.get_or_create(&GroupLabel { group: group().to_string() }).get();
+        let described = broker.get_queue_group(&context(), &group()).await.unwrap().unwrap();
+        let status = described.status().is_failing(broker.core.clock.wall());
+        assert_eq!((gauge, status), (i64::from(is_failing), is_failing), "{events}");
+    }
 }

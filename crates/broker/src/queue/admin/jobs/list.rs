@@ -34,11 +34,7 @@ impl QueuePartition {
         request: &FindJobs,
         jobs: &mut Vec<Job>,
     ) -> Result<Offset, Error> {
-        let _delivering = self.lock_backlog().await?;
-        let (parked, _) = self.parked_in(&found.runs, usize::MAX).await?;
-        let now = self.now();
-        let ahead = self.log_time_ahead(now);
-        self.read_state(|state| {
+        self.read_with_parked(&found.runs, |state, parked, (now, ahead)| {
             for offset in offsets(&found.runs) {
                 if jobs.len() >= request.limit as usize {
                     return offset;
@@ -48,6 +44,7 @@ impl QueuePartition {
             }
             found.end
         })
+        .await
     }
 
     async fn scan_jobs(&self, request: &FindJobs) -> Result<(Vec<Job>, Run), Error> {

@@ -7,7 +7,7 @@ use crate::queue::partition::QueuePartition;
 use crate::queue::types::run::Run;
 use flotilla_machine::queue::Queue;
 use flotilla_machine::queue::parked::{Fields, Index, Job, Place};
-use flotilla_types::Offset;
+use flotilla_types::{Offset, TimestampMs};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -91,8 +91,32 @@ impl QueuePartition {
         .await
     }
 
-    /// The first `max` parked jobs in these runs, including invalid ones, and the offset of the next one. The caller holds the
-    /// delivery lock.
+    /// Calls `read` once, with the replicated state, the matching rows of the parked jobs in these runs, the time, and how far
+    /// the log time is ahead of it. It takes the delivery lock only if the rows change while they are read.
+    pub(super) async fn read_with_parked<T>(
+        &self,
+        runs: &[Run],
+        mut read: impl FnMut(&Queue, &BTreeMap<Offset, Job>, (TimestampMs, i64)) -> T,
+    ) -> Result<T, Error> {
+        let mut delivering = None;
+        loop {
+            let version = self.read_state(|queue| queue.parking().version())?;
+            let (parked, _) = self.parked_in(runs, usize::MAX).await?;
+            let now = self.now();
+            let times = (now, self.log_time_ahead(now));
+            let result = self.read_state(|queue| {
+                (queue.parking().version() == version).then(|| read(queue, &parked, times))
+            })?;
+            if let Some(result) = result {
+                return Ok(result);
+            }
+            drop(delivering.take());
+            delivering = Some(self.lock_backlog().await?);
+        }
+    }
+
+    /// The first `max` parked jobs in these runs, including invalid ones, and the offset of the next one. They match the
+    /// replicated state only while the caller holds the delivery lock.
     pub(super) async fn parked_in(
         &self,
         runs: &[Run],

@@ -64,6 +64,11 @@ impl JobState {
     pub const fn name(self) -> &'static str {
         Self::NAMES[self as usize - 1].1
     }
+
+    /// Whether the job is not delivered again, unless an operator replays it or seeks back.
+    pub const fn is_final(self) -> bool {
+        !matches!(self, Self::Waiting | Self::Delayed | Self::Running | Self::Retrying | Self::Uncommitted)
+    }
 }
 
 /// A record and its state in one queue group. A text that does not apply is empty.
