@@ -20,7 +20,10 @@ declare_request! {
     handle: |request, queues: &QueueManager| -> (Vec<Job>, Run) {
         let queue = queues.serve_jobs(request.shard, &request.group).await?;
         match &request.target {
-            Match::Offsets(offsets) => queue.jobs_at(&request, offsets.iter().copied().collect()).await,
+            Match::Offsets(offsets) => {
+                let _reading = queues.local.job_watches.reads.acquire().await;
+                queue.jobs_at(&request, offsets.iter().copied().collect()).await
+            }
             _ => queue.scan_jobs(&request).await,
         }
     }
