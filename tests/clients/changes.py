@@ -186,8 +186,8 @@ TABLE = [
         "create an implicit queue",
         "topic create $ -p 1 -r 1; pull; send $",
         edits="queue $ lease_duration=77s",
-        sqs_edits="backoff.initial=0s fair_by=key isolate_after=0 max_in_flight=10000 owns_dead_letters=true"
-        " unlimited_attempts=true",
+        sqs_edits="backoff.initial=0s circuit_breaker=false fair_by=key isolate_after=0 max_in_flight=10000"
+        " owns_dead_letters=true unlimited_attempts=true",
         **CREATE_QUEUE,
     ),
     Row(

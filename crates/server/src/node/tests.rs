@@ -18,6 +18,7 @@ use tonic_types::StatusExt;
 
 mod access;
 mod addresses;
+mod breaker;
 mod cluster_id;
 mod console;
 mod consume;
@@ -39,8 +40,10 @@ mod refusals;
 mod requests;
 mod restart;
 mod schemas;
+mod script;
 mod sizes;
 mod sqs;
+mod subscriptions;
 mod tls;
 mod traces;
 mod transactions;

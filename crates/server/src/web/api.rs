@@ -35,10 +35,12 @@ pub(crate) enum Call {
     OpenApi,
     Send,
     Read,
+    SendJobs,
     Pull,
     Settle,
     ListJobs,
     GetJob,
+    Wait,
     Cancel,
     Reschedule,
     Depth,
@@ -48,10 +50,13 @@ pub(crate) const ROUTES: &[(&str, Call)] = &[
     ("GET /v1/openapi.json", Call::OpenApi),
     ("POST /v1/topics/{topic}/records", Call::Send),
     ("GET /v1/topics/{topic}/records", Call::Read),
+    ("POST /v1/queues/{group}/jobs", Call::SendJobs),
     ("POST /v1/queues/{group}/pull", Call::Pull),
     ("POST /v1/queues/{group}/settle", Call::Settle),
     ("GET /v1/queues/{group}/jobs", Call::ListJobs),
     ("GET /v1/queues/{group}/jobs/{topic}/{partition}/{offset}", Call::GetJob),
+    ("GET /v1/queues/{group}/jobs/{partition}/{offset}", Call::GetJob),
+    ("POST /v1/queues/{group}/wait", Call::Wait),
     ("POST /v1/queues/{group}/cancel", Call::Cancel),
     ("POST /v1/queues/{group}/reschedule", Call::Reschedule),
     ("GET /v1/queues/{group}/depth", Call::Depth),
@@ -62,6 +67,7 @@ impl Call {
     const fn query_parameters(self) -> &'static [&'static str] {
         match self {
             Self::Send => &["raw"],
+            Self::SendJobs => &["topic", "raw"],
             Self::Read => {
                 &["from", "cursor", "limit", "wait", "partition", "filter", "max_bytes", "skip_deleted"]
             }
@@ -69,12 +75,18 @@ impl Call {
                 &["topic", "key", "key_encoding", "message_id", "filter", "state", "limit", "page_token"]
             }
             Self::Depth => &["topic"],
-            Self::OpenApi | Self::Pull | Self::Settle | Self::GetJob | Self::Cancel | Self::Reschedule => &[],
+            Self::OpenApi
+            | Self::Pull
+            | Self::Settle
+            | Self::GetJob
+            | Self::Wait
+            | Self::Cancel
+            | Self::Reschedule => &[],
         }
     }
 
     pub(super) const fn is_long_poll(self) -> bool {
-        matches!(self, Self::Read | Self::Pull)
+        matches!(self, Self::Read | Self::Pull | Self::Wait)
     }
 }
 
@@ -116,7 +128,14 @@ pub(super) async fn handle(
     let line = |document: serde_json::Value| Bytes::from(format!("{document}\n"));
     match route.call {
         Call::OpenApi => Ok(Bytes::from_static(OPENAPI.as_bytes())),
-        Call::Send => records::send(broker, context, topic()?, &parameters, body).await.map(Bytes::from),
+        Call::Send => {
+            records::send(broker, context, (topic()?, None), &parameters, body).await.map(Bytes::from)
+        }
+        Call::SendJobs => {
+            let group = group()?;
+            let topic = queues::topic(broker, context, &group, parameters.optional("topic")).await?;
+            records::send(broker, context, (topic, Some(&group)), &parameters, body).await.map(Bytes::from)
+        }
         Call::Read => records::read(broker, long_polls, context, topic()?, &parameters).await,
         Call::Pull => queues::pull(broker, long_polls, context, group()?, parse(&body)?).await,
         Call::Settle => queues::settle(broker, context, &group()?, parse(&body)?).await.map(Bytes::from),
@@ -128,8 +147,11 @@ pub(super) async fn handle(
             )?);
             let offset =
                 Offset(parameters::integer("offset", route.parameter("offset").unwrap_or_default())?);
-            jobs::get(broker, context, &group()?, &topic()?, (partition, offset)).await.map(line)
+            jobs::get(broker, context, &group()?, route.parameter("topic"), (partition, offset))
+                .await
+                .map(line)
         }
+        Call::Wait => jobs::wait(broker, long_polls, context, &group()?, parse(&body)?).await.map(line),
         Call::Cancel => jobs::cancel(broker, context, group()?, parse(&body)?).await.map(line),
         Call::Reschedule => jobs::reschedule(broker, context, group()?, parse(&body)?).await.map(line),
         Call::Depth => depth::get(broker, context, &group()?, &parameters).await.map(line),

@@ -18,7 +18,7 @@ pub(crate) struct LongPolls {
     metrics: Metrics,
 }
 
-/// A request that may wait for records.
+/// A request that may wait for records, or for the end of jobs.
 pub(super) struct LongPoll<'a> {
     /// The wait that was granted.
     pub max_wait: Duration,

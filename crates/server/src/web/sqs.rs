@@ -2,8 +2,9 @@
 //!
 //! | SQS | Flotilla | Module |
 //! | --- | --- | --- |
-//! | queue; its attributes; tags | topic with a queue group of its name; policy and settings; labels | `queues`, `attributes`, `tags` |
-//! | message; its attributes | record; headers | `send`, `receive`, `message` |
+//! | queue; its attributes; tags | queue group; policy and settings; labels of its own topic | `queues`, `attributes`, `tags` |
+//! | queue that only accepts messages | topic without a queue group of its name | `request`, `send` |
+//! | message; its attributes | record; headers | `send`, `receive`, `message`, `x_ray` |
 //! | receipt handle; visibility timeout | delivery ID; lease | `receipts` |
 //! | message move task | redrive | `moves` |
 
@@ -18,6 +19,7 @@ mod receive;
 mod request;
 mod send;
 mod tags;
+mod x_ray;
 
 pub(super) use error::{Error, respond, xml_refusal};
 pub(super) use request::Request;

@@ -159,7 +159,7 @@ pub(super) async fn throttled<T>(broker: &Broker, principal: &str, request: impl
 }
 
 /// A node that asks its callers for tokens, and knows the one in its own file.
-async fn strict(mode: AuthMode) -> (Dev, Token) {
+pub(super) async fn strict(mode: AuthMode) -> (Dev, Token) {
     let (file, token) = (tempfile::NamedTempFile::new().unwrap(), Token::random());
     std::fs::write(file.path(), token.reveal()).unwrap();
     let dev = dev_with(|config| {

@@ -125,6 +125,9 @@ async fn jobs_are_found_rescheduled_cancelled_and_counted() {
         ("POST cancel", r#" {"topic":"t","positions":[{"partition":0,"offset":0}]}"#, "/leased", json!(1)),
         (GET, "t/0/0", "/cancel_requested", json!(true)),
         ("GET depth", "?topic=t", "/total", json!(2)),
+        ("GET jobs/{partition}/{offset}", "0/1", "/is_final", json!(true)),
+        ("POST wait", r#" {"jobs":[{"partition":0,"offset":1}]}"#, "/jobs/0/state", json!("cancelled")),
+        ("POST jobs", r#" {"records":[{"value":"d"}]}"#, "/results/0/topic", json!("t")),
     ] {
         let (method, name) = route.split_once(' ').unwrap();
         let body =
@@ -143,7 +146,9 @@ async fn jobs_are_found_rescheduled_cancelled_and_counted() {
         ("GET g/depth?topic=typo", 404, "typo"),
         ("GET g/jobs/t/1/0", 400, "0 to 0"),
         ("GET g/jobs/t/0/-1", 400, "offset is \"-1\""),
-        ("GET g/jobs", 400, "topic is required"),
+        ("GET typo/jobs", 404, "typo"),
+        (r#"POST typo/wait {"jobs":[{"partition":0,"offset":0}]}"#, 404, "typo"),
+        (r#"POST g/wait {"jobs":[]}"#, 400, "jobs"),
         ("GET g/jobs?topic=t&state=late", 400, "waiting, delayed"),
         ("GET g/jobs?topic=t&key=a&message_id=b", 400, "only one of"),
         (r#"POST g/cancel {"topic":"t"}"#, 400, "specify one of"),
@@ -160,6 +165,33 @@ async fn jobs_are_found_rescheduled_cancelled_and_counted() {
     }
     let states = flotilla_broker::queue::JobState::NAMES.map(|(_, name)| name);
     assert_eq!(document["components"]["schemas"]["Job"]["properties"]["state"]["enum"], json!(states));
+    dev.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_returns_once_all_jobs_have_ended() {
+    let dev = dev().await;
+    create(&dev.channel, "t", 2).await;
+    super::subscriptions::subscribe(&dev.node.broker, "g", &["t"], &[]).await;
+    let records = json!({"records": [{"value": "ack", "partition": 0}, {"value": "reject", "partition": 1}]});
+    let jobs = ok(&dev.node, &format!("POST /v1/queues/g/jobs {records}")).await["results"].take();
+    let wait = async |time| {
+        ok(&dev.node, &format!("POST /v1/queues/g/wait {}", json!({"jobs": jobs, "wait": time}))).await
+    };
+    let work = async {
+        for _ in 0..2 {
+            assert_eq!(wait("50ms").await["all_final"], false);
+            let job = ok(&dev.node, r#"POST /v1/queues/g/pull {"wait":"20s"}"#).await["deliveries"][0].take();
+            let settlement =
+                json!({"delivery_id": job["delivery_id"], "outcome": job["value"], "reason": "declined"});
+            ok(&dev.node, &format!("POST /v1/queues/g/settle {}", json!({"settlements": [settlement]})))
+                .await;
+        }
+    };
+    let (ended, ()) = tokio::join!(wait("60s"), work);
+    let fields =
+        ["/all_final", "/jobs/0/state", "/jobs/1/state", "/jobs/1/last_error"].map(|at| ended.pointer(at));
+    assert_eq!(json!(fields), json!([true, "finished", "dead", "declined"]), "{ended}");
     dev.node.stop().await;
 }
 
@@ -240,7 +272,7 @@ async fn an_invalid_request_names_its_cause_and_stores_nothing() {
         ("GET /v1/topics/a%20b/records".to_owned(), "", 400, "topic"),
         ("GET /v1/topics".to_owned(), "", 404, "openapi.json"),
         (format!("DELETE {RECORDS}"), "", 405, "POST or GET"),
-        ("POST /v1/queues/g/pull {}".to_owned(), "", 400, "missing field `topic`"),
+        ("POST /v1/queues/g/pull {}".to_owned(), "", 404, "queue g does not exist"),
         (
             r#"POST /v1/queues/g/settle {"settlements":[{"delivery_id":"","outcome":"done"}]}"#.to_owned(),
             "",

@@ -10,7 +10,7 @@ fn new_record(value: impl Into<Bytes>) -> v1::NewRecord {
 }
 
 fn send(records: Vec<v1::NewRecord>) -> v1::SendRequest {
-    v1::SendRequest { topic: "t".to_owned(), records }
+    v1::SendRequest { topic: "t".to_owned(), records, ..Default::default() }
 }
 
 fn read() -> v1::ReadRequest {

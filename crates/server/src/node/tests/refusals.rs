@@ -118,6 +118,10 @@ async fn waiting_long_polls_leave_connections_to_other_requests() {
     sqs(node, "SendMessage", &send, &[]).await.unwrap();
     assert_eq!(sqs(node, "ReceiveMessage", &receive, &[]).await.unwrap()["Messages"][0]["Body"], "a");
 
+    let (_, sent) =
+        rest(node, r#"POST /v1/queues/busy/jobs {"records":[{"value":"b","delay":"1h"}]}"#, &[]).await;
+    let wait = json!({"jobs": sent["results"], "wait": "20s"});
+
     let mut waiting = Vec::new();
     for _ in 0..14 {
         let mut connection = TcpStream::connect(address).await.unwrap();
@@ -130,6 +134,7 @@ async fn waiting_long_polls_leave_connections_to_other_requests() {
     for (line, headers, body, expected) in [
         ("POST /", "X-Amz-Target: AmazonSQS.ReceiveMessage\r\n", receive.to_string(), "RequestThrottled"),
         ("POST /v1/queues/idle/pull", "", json!({"topic": "idle", "wait": "20s"}).to_string(), "OVERLOADED"),
+        ("POST /v1/queues/busy/wait", "", wait.to_string(), "OVERLOADED"),
         ("GET /v1/topics/idle/records?wait=20s", "", String::new(), "OVERLOADED"),
     ] {
         let response =
@@ -138,7 +143,7 @@ async fn waiting_long_polls_leave_connections_to_other_requests() {
         assert!(parts.iter().all(|part| response.contains(part)), "{line}: {response}");
     }
     await_health(node, CAUSE).await;
-    assert_eq!(refused_count(node, "web").await, 3);
+    assert_eq!(refused_count(node, "web").await, 4);
 
     // Sends, polls without a wait, and long polls that need not wait are served.
     assert_eq!(sqs(node, "ReceiveMessage", &json!({"QueueUrl": busy}), &[]).await, Ok(json!({})));

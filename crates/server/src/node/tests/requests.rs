@@ -101,7 +101,7 @@ async fn a_send_is_limited_by_what_it_expands_to() {
     create(&dev.channel, "t", 1).await;
     let send = |topic: &str, records: usize| {
         let records = vec![v1::NewRecord::default(); records];
-        v1::SendRequest { topic: topic.to_owned(), records }.encode_to_vec()
+        v1::SendRequest { topic: topic.to_owned(), records, ..Default::default() }.encode_to_vec()
     };
     let members = [gzip(&send("t", 2)), gzip(&send("", 3))].concat();
     assert_eq!(call(&dev.channel, SEND, (&members, true), false).await.code(), Code::Ok);

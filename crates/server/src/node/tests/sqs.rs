@@ -1,17 +1,15 @@
 //! The protocol of SQS. The tables of `access`, `deliveries` and `entrances` have its other guarantees.
 
 use super::entrances::http;
-use super::web::{exchange, rest};
+use super::script::{SIGNED, has, post};
+use super::web::rest;
 use super::*;
 use crate::web::sqs::ACTIONS;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use flotilla_broker::testing::administrator;
-use flotilla_types::TopicName;
+use flotilla_types::GroupId;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
-
-const SIGNED: &str =
-    "Authorization: AWS4-HMAC-SHA256 Credential=key/20200101/eu-west-1/sqs/aws4_request, Signature=0";
+use std::collections::BTreeMap;
 
 pub(super) async fn sqs(
     node: &Node,
@@ -27,69 +25,10 @@ pub(super) fn delivery_id(message: &Value) -> Bytes {
     BASE64_URL_SAFE_NO_PAD.decode(message["ReceiptHandle"].as_str().unwrap()).unwrap().into()
 }
 
-/// The head and the body of the response.
-async fn post(node: &Node, headers: &str, body: &str) -> (String, String) {
-    let stream = tokio::net::TcpStream::connect(node.addresses.web.unwrap()).await.unwrap();
-    let request = format!("POST / HTTP/1.0\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    let response = exchange(stream, &request).await;
-    response.split_once("\r\n\r\n").map(|(head, body)| (head.to_owned(), body.to_owned())).unwrap()
-}
-
-fn has(actual: &Value, expected: &Value) -> bool {
-    match (actual, expected) {
-        (Value::Object(_), Value::Object(fields)) => {
-            fields.iter().all(|(name, field)| has(&actual[name], field))
-        }
-        (Value::Array(actual), Value::Array(items)) => {
-            actual.len() == items.len() && actual.iter().zip(items).all(|(actual, item)| has(actual, item))
-        }
-        _ => actual == expected,
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn responses_have_the_format_of_sqs() {
     let dev = dev().await;
-    let (mut variables, mut mismatches, mut used) = (BTreeMap::new(), Vec::new(), BTreeSet::new());
-    for line in include_str!("sqs.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let line = variables
-            .iter()
-            .fold(line.to_owned(), |line, (name, value): (&&str, &String)| line.replace(name, value));
-        let (request, expected) = line.split_once(" => ").unwrap();
-        let (action, request) = request.split_once(' ').unwrap();
-        let mut request: Value = serde_json::from_str(request).unwrap();
-        if let Some((fields, url)) = request.as_object_mut().zip(variables.get("$URL")) {
-            fields.entry("QueueUrl").or_insert_with(|| url.as_str().into());
-        }
-        let headers = format!(
-            "X-Amz-Target: AmazonSQS.{action}\r\nHost: localhost:1\r\nX-Forwarded-Proto: https\r\n{SIGNED}"
-        );
-        let (head, body) = post(&dev.node, &headers, &request.to_string()).await;
-        let body: Value = serde_json::from_str(&body).unwrap();
-        let is_expected = match expected.strip_prefix("error ") {
-            Some(error) => {
-                let (code, text) = error.split_once(' ').unwrap_or((error, ""));
-                head.contains(&format!("x-amzn-query-error: {code};Sender"))
-                    && head[9..].starts_with("40")
-                    && body["message"].as_str().unwrap().contains(text)
-            }
-            None => head[9..].starts_with("200") && has(&body, &serde_json::from_str(expected).unwrap()),
-        };
-        let headers = ["content-type: application/x-amz-json-1.0", "x-amzn-requestid: "];
-        if !is_expected || !headers.iter().all(|header| head.contains(header)) {
-            mismatches.push(format!("{line}\n  got {} {body}", &head[9..12]));
-        }
-        let found = [
-            ("$URL", &body["QueueUrl"]),
-            ("$ID", &body["MessageId"]),
-            ("$NEXT", &body["NextToken"]),
-            ("$HANDLE", &body["Messages"][0]["ReceiptHandle"]),
-        ];
-        variables
-            .extend(found.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))));
-        used.insert(format!("AmazonSQS.{action}"));
-    }
-    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+    let used = script::run(&dev.node, include_str!("sqs.txt"), &BTreeMap::new()).await;
     assert!(ACTIONS.iter().all(|(name, _)| used.contains(*name)));
     let (head, body) = post(&dev.node, SIGNED, "Action=ListQueues&Version=2012-11-05").await;
     assert!(
@@ -124,12 +63,12 @@ async fn messages_are_jobs_within_the_limits_of_sqs() {
     let queue = dev
         .node
         .broker
-        .find_queue(&administrator(), &TopicName::new("q").unwrap(), true)
+        .find_queue(&administrator(), &GroupId::new("q").unwrap(), true)
         .await
         .unwrap()
         .unwrap();
     // Retention reports the jobs that it deletes only if their group holds it.
-    assert!(queue.settings.holds_retention() && queue.topic.resolved.max_retention_delay.is_some());
+    assert!(queue.settings.holds_retention() && queue.topics[0].resolved.max_retention_delay.is_some());
     let attributes = json!({"tenant": {"DataType": "String", "StringValue": "acme"}});
     let trace = "traceparent: 00-000000000000000000000000000000ab-00000000000000cd-01";
     let message = json!({"QueueUrl": "q", "MessageBody": "first", "MessageAttributes": attributes});

@@ -5,7 +5,7 @@ use super::parameters::{self, Parameters};
 use crate::web::error::{Code, Error};
 use flotilla_broker::queue::{Depth, PartitionStats};
 use flotilla_broker::{Broker, Context};
-use flotilla_types::{GroupId, TopicName};
+use flotilla_types::GroupId;
 use serde_json::{Value, json};
 
 pub(super) async fn get(
@@ -14,8 +14,7 @@ pub(super) async fn get(
     group: &GroupId,
     query: &Parameters,
 ) -> Result<Value, Error> {
-    let topic =
-        query.optional("topic").map(|name| parameters::name("topic", name, TopicName::new)).transpose()?;
+    let topic = parameters::topic(query.optional("topic"))?;
     // With a topic, the broker would also count for a group that does not read it.
     let mut partitions = broker.queue_stats(context, group, None).await.map_err(failed)?;
     partitions.retain(|stats| topic.as_ref().is_none_or(|topic| stats.topic == *topic));

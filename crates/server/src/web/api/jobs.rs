@@ -1,10 +1,12 @@
-//! Gets, lists, cancels and reschedules the jobs of a queue group.
+//! Gets, lists, awaits, cancels and reschedules the jobs of a queue group.
 
 use super::error::{failed, invalid};
 use super::parameters::{self, Parameters};
+use super::queues;
 use crate::web::error::Error;
+use crate::web::long_polls::LongPolls;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use flotilla_broker::queue::{Due, Job, JobSelection, JobSelector, JobState, ListJobs};
+use flotilla_broker::queue::{Due, Job, JobAddress, JobSelection, JobSelector, JobState, ListJobs};
 use flotilla_broker::{Broker, Context};
 use flotilla_filter::Filter;
 use flotilla_types::{GroupId, Offset, PartitionId, TimestampMs, TopicName};
@@ -17,7 +19,7 @@ const LIST_MAX: u32 = 1000;
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct JobsBody {
-    topic: String,
+    topic: Option<String>,
     key: Option<String>,
     key_encoding: Option<String>,
     message_id: Option<String>,
@@ -37,14 +39,54 @@ struct Position {
     offset: Offset,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WaitBody {
+    jobs: Vec<Address>,
+    wait: Option<String>,
+}
+
+/// Like a [`Position`], it ignores other fields.
+#[derive(Deserialize)]
+struct Address {
+    topic: Option<String>,
+    partition: PartitionId,
+    offset: Offset,
+}
+
 pub(super) async fn get(
     broker: &Broker,
     context: &Context,
     group: &GroupId,
-    topic: &TopicName,
+    topic: Option<&str>,
     position: (PartitionId, Offset),
 ) -> Result<Value, Error> {
-    Ok(to_json(topic, &broker.get_job(context, group, topic, position).await.map_err(failed)?))
+    let topic = queues::topic(broker, context, group, topic).await?;
+    Ok(to_json(&topic, &broker.get_job(context, group, &topic, position).await.map_err(failed)?))
+}
+
+pub(super) async fn wait(
+    broker: &Broker,
+    long_polls: &LongPolls,
+    context: &Context,
+    group: &GroupId,
+    body: WaitBody,
+) -> Result<Value, Error> {
+    let (mut default_topic, mut addresses) = (None::<TopicName>, Vec::with_capacity(body.jobs.len()));
+    for Address { topic, partition, offset } in body.jobs {
+        let topic = match parameters::topic(topic.as_deref())?.or_else(|| default_topic.clone()) {
+            Some(topic) => topic,
+            None => default_topic.insert(queues::topic(broker, context, group, None).await?).clone(),
+        };
+        addresses.push(JobAddress { topic, partition, offset });
+    }
+    let poll = long_polls.admit(parameters::wait(body.wait.as_deref().unwrap_or_default())?);
+    let jobs = broker.wait_jobs(context, group, &addresses, poll.max_wait).await.map_err(failed)?;
+    let all_final = jobs.iter().all(|job| job.state.is_final());
+    poll.finish(!all_final)?;
+    let jobs: Value =
+        addresses.iter().zip(&jobs).map(|(address, job)| to_json(&address.topic, job)).collect();
+    Ok(json!({"jobs": jobs, "all_final": all_final}))
 }
 
 pub(super) async fn list(
@@ -53,8 +95,7 @@ pub(super) async fn list(
     group: &GroupId,
     query: &Parameters,
 ) -> Result<Value, Error> {
-    let topic = query.optional("topic").ok_or_else(|| invalid("the query parameter topic is required"))?;
-    let topic = parameters::name("topic", topic, TopicName::new)?;
+    let topic = queues::topic(broker, context, group, query.optional("topic")).await?;
     let [key, key_encoding, message_id, filter] =
         ["key", "key_encoding", "message_id", "filter"].map(|name| query.optional(name).map(str::to_owned));
     let list = ListJobs {
@@ -77,7 +118,7 @@ pub(super) async fn cancel(
     if body.due_ms.is_some() || body.delay.is_some() {
         return Err(invalid("a cancellation has no due_ms or delay; use reschedule to change the due time"));
     }
-    let selection = body.into_selection(group)?;
+    let selection = body.into_selection(broker, context, group).await?;
     let page = broker.cancel_records(context, &selection).await.map_err(failed)?;
     Ok(json!({
         "cancelled": page.counts.cancelled,
@@ -101,7 +142,7 @@ pub(super) async fn reschedule(
         (None, Some(delay)) => Due::After(parameters::time("delay", delay)?),
         _ => return Err(invalid("specify exactly one of due_ms and delay")),
     };
-    let selection = body.into_selection(group)?;
+    let selection = body.into_selection(broker, context, group).await?;
     let page = broker.reschedule_jobs(context, &selection, due).await.map_err(failed)?;
     Ok(
         json!({"rescheduled": page.rescheduled, "leased": page.leased, "next_page_token": page.next_page_token}),
@@ -109,13 +150,19 @@ pub(super) async fn reschedule(
 }
 
 impl JobsBody {
-    fn into_selection(self, group: GroupId) -> Result<JobSelection, Error> {
+    async fn into_selection(
+        self,
+        broker: &Broker,
+        context: &Context,
+        group: GroupId,
+    ) -> Result<JobSelection, Error> {
+        let target = self
+            .selector()?
+            .ok_or_else(|| invalid("specify one of key, message_id, filter and positions"))?;
         Ok(JobSelection {
+            topic: queues::topic(broker, context, &group, self.topic.as_deref()).await?,
             group,
-            topic: parameters::name("topic", &self.topic, TopicName::new)?,
-            target: self
-                .selector()?
-                .ok_or_else(|| invalid("specify one of key, message_id, filter and positions"))?,
+            target,
             validate_only: self.validate_only.unwrap_or(false),
             revoke_leases: self.revoke_leases.unwrap_or(false),
             page_token: self.page_token.unwrap_or_default(),
@@ -162,6 +209,7 @@ fn to_json(topic: &TopicName, job: &Job) -> Value {
         "partition": job.partition,
         "offset": job.offset,
         "state": job.state.name(),
+        "is_final": job.state.is_final(),
         "attempts": job.attempts,
         "last_error": text(&job.last_error),
         "stack": text(&job.stack),

@@ -2,7 +2,7 @@
 
 use super::error::invalid;
 use crate::web::error::Error;
-use flotilla_types::duration;
+use flotilla_types::{TopicName, duration};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -63,6 +63,11 @@ pub(super) fn name<T, E: Display>(
     new: fn(&str) -> Result<T, E>,
 ) -> Result<T, Error> {
     new(text).map_err(|error| invalid(format!("{field}: {error}")))
+}
+
+/// The optional topic of a request to a queue.
+pub(super) fn topic(text: Option<&str>) -> Result<Option<TopicName>, Error> {
+    text.map(|text| name("topic", text, TopicName::new)).transpose()
 }
 
 pub(super) fn integer<T: FromStr>(field: &str, text: &str) -> Result<T, Error> {

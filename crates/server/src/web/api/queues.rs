@@ -2,13 +2,14 @@
 
 use super::error::{failed, invalid, to_json};
 use super::parameters;
-use super::records::write_records;
+use super::records::{warnings_field, write_record};
 use crate::web::error::Error;
 use crate::web::long_polls::LongPolls;
+use crate::web::records::{of_deliveries, render};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use flotilla_broker::browse::Record;
-use flotilla_broker::queue::{Delivery, Outcome, Pull, Settlement, Side};
-use flotilla_broker::{Broker, Context};
+use flotilla_broker::browse::{Converter, Record};
+use flotilla_broker::queue::{Delivery, Outcome, Settlement, Side};
+use flotilla_broker::{Broker, Context, Pulled, QueuePull};
 use flotilla_types::{GroupId, TopicName};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -18,7 +19,7 @@ const PULL_MAX: u32 = 1000;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PullBody {
-    topic: String,
+    topic: Option<String>,
     limit: Option<u32>,
     wait: Option<String>,
     lease: Option<String>,
@@ -52,6 +53,16 @@ enum OutcomeName {
     Extend,
 }
 
+/// The topic that a request names, or else the default topic of its queue.
+pub(super) async fn topic(
+    broker: &Broker,
+    context: &Context,
+    group: &GroupId,
+    given: Option<&str>,
+) -> Result<TopicName, Error> {
+    broker.queue_topic(context, group, parameters::topic(given)?).await.map_err(failed)
+}
+
 pub(super) async fn pull(
     broker: &Broker,
     long_polls: &LongPolls,
@@ -59,31 +70,34 @@ pub(super) async fn pull(
     group: GroupId,
     body: PullBody,
 ) -> Result<bytes::Bytes, Error> {
-    let topic = parameters::name("topic", &body.topic, TopicName::new)?;
     let poll = long_polls.admit(parameters::wait(body.wait.as_deref().unwrap_or_default())?);
-    let pull = Pull {
+    let pull = QueuePull {
         group,
-        topic: topic.clone(),
+        topic: parameters::topic(body.topic.as_deref())?,
         max_records: parameters::limit(body.limit, PULL_MAX)?,
         max_wait: poll.max_wait,
         lease: body.lease.map(|lease| parameters::time("lease", &lease)).transpose()?,
         side: Side::Stable,
     };
-    let warnings = super::records::warnings_field(&broker.pull_warnings(context, &pull).await);
-    let records: Vec<_> = broker.pull(context, pull).await.map_err(failed)?.iter().map(split).collect();
-    poll.finish(records.is_empty())?;
-    write_records(broker, context, topic, ("deliveries", records), warnings).await
+    let Pulled { deliveries, warnings } = broker.pull_queue(context, pull).await.map_err(failed)?;
+    poll.finish(deliveries.is_empty())?;
+    let (runs, rest) = (of_deliveries(deliveries), warnings_field(&warnings));
+    render(broker, context, ("deliveries", runs), &rest, write_delivery).await.map_err(failed)
 }
 
-/// The record, and the fields of the delivery.
-fn split(delivery: &Delivery) -> (Record, Value) {
+fn write_delivery(
+    converter: Option<&Converter>,
+    topic: &TopicName,
+    record: &Record,
+    delivery: &Delivery,
+) -> String {
     let fields = json!({
         "delivery_id": BASE64_STANDARD.encode(&delivery.id),
         "delivery_count": delivery.delivery_count,
         "acquire_count": delivery.acquire_count,
         "lease_expires_ms": delivery.lease_expires,
     });
-    (crate::web::records::of_delivery(delivery), fields)
+    write_record(converter, topic, record, fields)
 }
 
 pub(super) async fn settle(

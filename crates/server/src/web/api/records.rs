@@ -1,19 +1,20 @@
-//! Sends and reads the records of a topic.
+//! Sends records to a topic or a queue, and reads those of a topic.
 
 use super::error::{failed, invalid, to_json};
 use super::json::{decode, parse};
 use super::parameters::{self, Parameters};
 use crate::web::error::Error;
 use crate::web::long_polls::LongPolls;
+use crate::web::records::render;
 use bytes::Bytes;
 use flotilla_broker::browse::{Converter, Record};
 use flotilla_broker::gateway::{Read, ReadLimits};
-use flotilla_broker::produce::NewRecord;
+use flotilla_broker::produce::{NewRecord, Sent};
 use flotilla_broker::{Broker, Context};
 use flotilla_export::input::{self, Input};
 use flotilla_export::json as line;
 use flotilla_filter::Filter;
-use flotilla_types::{PartitionId, TimestampMs, TopicName, limits};
+use flotilla_types::{GroupId, PartitionId, TimestampMs, TopicName, limits};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -38,10 +39,11 @@ enum Document {
     ToCompare(Vec<u8>),
 }
 
+/// With a queue, the records are its jobs.
 pub(super) async fn send(
     broker: &Broker,
     context: &Context,
-    topic: TopicName,
+    (topic, queue): (TopicName, Option<&GroupId>),
     parameters: &Parameters,
     body: Vec<u8>,
 ) -> Result<String, Error> {
@@ -57,12 +59,22 @@ pub(super) async fn send(
     } else {
         parsed.into_iter().map(|(record, _)| record).collect()
     };
-    let sent = broker.send_records(context, &topic, &records).await.map_err(failed)?;
-    let results: Vec<_> =
-        sent.iter().map(|sent| json!({"partition": sent.partition, "offset": sent.offset, "duplicate": sent.is_duplicate})).collect();
+    let sent = match queue {
+        Some(queue) => broker.send_jobs(context, queue, &topic, &records).await,
+        None => broker.send_records(context, &topic, &records).await,
+    };
+    let describe = |sent: &Sent| {
+        let mut result =
+            json!({"partition": sent.partition, "offset": sent.offset, "duplicate": sent.is_duplicate});
+        if queue.is_some() {
+            result["topic"] = topic.as_str().into();
+        }
+        result
+    };
+    let results: Value = sent.map_err(failed)?.iter().map(describe).collect();
     let warnings = broker.send_warnings(context, &topic, &records).await;
     let warnings = warnings_field(&warnings);
-    Ok(format!("{{\"results\":{}{warnings}}}\n", Value::from(results)))
+    Ok(format!("{{\"results\":{results}{warnings}}}\n"))
 }
 
 /// The last field of a response, if there are any.
@@ -164,7 +176,7 @@ pub(super) async fn read(
     // Skipped offsets and the progress of a filter are results too.
     let has_progress = !page.skipped.is_empty() || (!page.is_at_end && page.unavailable.is_empty());
     poll.finish(page.records.is_empty() && !has_progress)?;
-    let records = page.records.into_iter().map(|record| (record, Value::Null)).collect();
+    let records = page.records.into_iter().map(|record| (record, ())).collect();
     let unavailable: Value = page
         .unavailable
         .iter()
@@ -176,36 +188,19 @@ pub(super) async fn read(
     let rest = format!(
         ",\"cursor\":\"{cursor}\",\"at_end\":{at_end},\"unavailable\":{unavailable},\"skipped\":{skipped}"
     );
-    write_records(broker, context, topic, ("records", records), rest).await
-}
-
-/// A JSON object with an array of records, followed by the fields in `rest`. Each record has the fields of its object too,
-/// and its value as JSON if it has a schema.
-pub(super) async fn write_records(
-    broker: &Broker,
-    context: &Context,
-    topic: TopicName,
-    (field, records): (&'static str, Vec<(Record, Value)>),
-    rest: String,
-) -> Result<Bytes, Error> {
-    if records.is_empty() {
-        return Ok(format!("{{\"{field}\":[]{rest}}}\n").into());
-    }
-    let (name, (records, fields)): (_, (Vec<_>, Vec<_>)) = (topic.clone(), records.into_iter().unzip());
-    let write = move |converter: Option<&Converter>, records: &[Record]| {
-        let mut lines =
-            records.iter().zip(fields).map(|(record, more)| write_record(converter, &name, record, more));
-        // The first line is extended in place, because only a single record can be large.
-        let mut json = lines.next().unwrap_or_default();
-        json.insert_str(0, &format!("{{\"{field}\":["));
-        lines.for_each(|line| json.extend([",", &line]));
-        json.extend(["]", &rest, "}\n"]);
-        json.into_bytes()
+    let write = |converter: Option<&Converter>, topic: &TopicName, record: &Record, (): &()| {
+        write_record(converter, topic, record, Value::Null)
     };
-    crate::web::records::render(broker, context, &topic, records, write).await.map_err(failed)
+    render(broker, context, ("records", vec![(topic, records)]), &rest, write).await.map_err(failed)
 }
 
-fn write_record(converter: Option<&Converter>, topic: &TopicName, record: &Record, more: Value) -> String {
+/// The record with the fields of `more`, and with its value as JSON if it has a schema.
+pub(super) fn write_record(
+    converter: Option<&Converter>,
+    topic: &TopicName,
+    record: &Record,
+    more: Value,
+) -> String {
     let mut object = line::to_json(&flotilla_console::record_fields(topic, record));
     if let (Some(object), Value::Object(more)) = (object.as_object_mut(), more) {
         // A delivery has no leader epoch and no producer.

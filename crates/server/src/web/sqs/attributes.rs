@@ -2,12 +2,13 @@
 
 use super::error::{Error, Kind, invalid};
 use super::receipts::{self, VISIBILITY_SECONDS};
-use super::request::{Request, has_fifo_name, is_fifo};
+use super::request::{Request, has_fifo_name, is_fifo, own_topic, require_own_topic};
 use flotilla_broker::NamedQueue;
 use flotilla_broker::queue::{Backoff, Policy, PolicyField, QueueChange, Setting, Settings};
+use flotilla_broker::routes::TopicRoute;
 use flotilla_types::sqs::{InvalidAttribute, SqsAttributes, boolean, number};
 use flotilla_types::topic::Retention;
-use flotilla_types::{GroupId, Selector, TopicName, limits};
+use flotilla_types::{GroupId, Selector, limits};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -31,7 +32,7 @@ pub(super) const UNSUPPORTED: [(&str, &str, &str); 5] = [
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Definition {
-    pub name: TopicName,
+    pub name: String,
     pub is_fifo: bool,
     pub policy: Policy,
     pub settings: Settings,
@@ -49,8 +50,8 @@ struct RedrivePolicy {
 
 impl Definition {
     /// A new queue. Its clients fail a message by letting it time out, so that must have no further consequence.
-    pub fn new(name: TopicName) -> Self {
-        let is_fifo = has_fifo_name(&name);
+    pub fn new(name: &str) -> Self {
+        let is_fifo = has_fifo_name(name);
         let policy = Policy {
             order_by_key: is_fifo,
             max_in_flight: limits::QUEUE_IN_FLIGHT_MAX,
@@ -63,17 +64,22 @@ impl Definition {
             Setting::IsolateAfter(Some(0)),
             Setting::OwnsDeadLetters(Some(true)),
         ]);
-        Self { name, is_fifo, policy, settings, retention: Some(DEFAULT_RETENTION) }
+        Self { name: name.to_owned(), is_fifo, policy, settings, retention: Some(DEFAULT_RETENTION) }
     }
 
     pub fn of(queue: &NamedQueue) -> Self {
+        let shortest = || queue.topics.iter().filter_map(|topic| topic.resolved.retention).min();
         Self {
-            name: queue.topic.name.clone(),
+            name: queue.group.to_string(),
             is_fifo: is_fifo(queue),
             policy: queue.policy.clone(),
             settings: queue.settings.clone(),
-            retention: queue.topic.resolved.retention,
+            retention: own_topic(queue).map_or_else(shortest, |topic| topic.resolved.retention),
         }
+    }
+
+    pub fn of_topic(topic: &TopicRoute) -> Self {
+        Self { retention: topic.resolved.retention, ..Self::new(topic.name.as_str()) }
     }
 
     pub async fn with(
@@ -158,11 +164,11 @@ impl Definition {
             Kind::ResourceNotFound => refuse(&error.failure.message),
             _ => error,
         })?;
-        if is_fifo(&target) != self.is_fifo || target.topic.name == self.name {
+        if is_fifo(&target) != self.is_fifo || target.group.as_str() == self.name {
             return Err(refuse(&"the dead-letter queue must be another queue of the same type"));
         }
-        (self.policy.dead_letter_topic, self.settings.unlimited_attempts) =
-            (Some(target.topic.name.clone()), None);
+        let topic = require_own_topic(&target, "cannot be a dead-letter queue; use one from CreateQueue")?;
+        (self.policy.dead_letter_topic, self.settings.unlimited_attempts) = (Some(topic.name.clone()), None);
         Ok(())
     }
 

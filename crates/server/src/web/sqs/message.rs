@@ -3,7 +3,7 @@
 //! | Header | Content |
 //! | --- | --- |
 //! | `NAME` | The value of an attribute, so that filters, priorities and other workers can use it |
-//! | `sqs.attribute.NAME` | The same, if Flotilla gives a header of that name a meaning |
+//! | `sqs.attribute.NAME` | The same, if the name is that of one of Flotilla's own headers, or the value is no valid trace context |
 //! | `sqs.type.NAME` | Its data type, unless that is `String` |
 //! | `sqs.trace_header` | `AWSTraceHeader` |
 
@@ -11,7 +11,7 @@ use super::error::{Error, Kind, invalid};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use flotilla_broker::browse::Header;
 use flotilla_broker::queue::Origin;
-use flotilla_types::trace::{CORRELATION_ID, TRACE_ID, TRACEPARENT, TRACESTATE};
+use flotilla_types::trace::{TRACE_ID, TRACEPARENT, TRACESTATE, TraceContext, TraceState};
 use flotilla_types::{Offset, PartitionId, TimestampMs, TopicId, schedule, schema};
 use md5::{Digest as _, Md5};
 use serde::{Deserialize, Serialize};
@@ -23,16 +23,10 @@ pub(super) const TRACE_HEADER: &str = "sqs.trace_header";
 const ESCAPED: &str = "sqs.attribute.";
 const TYPE: &str = "sqs.type.";
 const OWN_PREFIXES: [&str; 2] = ["sqs.", Origin::HEADER_PREFIX];
-const OWN_NAMES: [&str; 8] = [
-    TRACEPARENT,
-    TRACESTATE,
-    "baggage",
-    TRACE_ID,
-    CORRELATION_ID,
-    schedule::NAME_HEADER,
-    schedule::TIME_HEADER,
-    schema::VALUE_SCHEMA_ID,
-];
+const OWN_NAMES: [&str; 4] =
+    [TRACE_ID, schedule::NAME_HEADER, schedule::TIME_HEADER, schema::VALUE_SCHEMA_ID];
+/// The headers of a trace context.
+const CONTEXT_NAMES: [&str; 3] = [TRACEPARENT, TRACESTATE, "baggage"];
 const ATTRIBUTES_MAX: usize = 10;
 /// Of an attribute's name, and of its data type.
 const NAME_MAX_LEN: usize = 256;
@@ -79,11 +73,12 @@ impl Attributes {
                 None => pattern == name || pattern == "All" || pattern == "*",
             })
         };
-        let own = headers.iter().filter(|header| is_own(&header.key) && requested.contains(&header.key));
-        let users = headers.iter().filter_map(|header| {
-            let name = if is_own(&header.key) { header.key.strip_prefix(ESCAPED)? } else { &header.key };
-            is_requested(name).then_some((name, header))
+        let plain = headers.iter().map(|header| (header.key.as_str(), header)).filter(|(name, header)| {
+            if is_own(name) { requested.contains(&header.key) } else { is_requested(name) }
         });
+        // The sender's attribute replaces a header of the same name.
+        let escaped = headers.iter().filter_map(|header| Some((header.key.strip_prefix(ESCAPED)?, header)));
+        let escaped = escaped.filter(|(name, _)| is_requested(name));
         let convert = |(name, header): (&str, &Header)| {
             let stored = headers.iter().rfind(|of| of.key.strip_prefix(TYPE) == Some(name));
             let data_type = stored.and_then(|of| std::str::from_utf8(&of.value).ok()).unwrap_or("String");
@@ -91,7 +86,16 @@ impl Attributes {
             let data_type = if is_text || is_binary(data_type) { data_type } else { "Binary" };
             (name.to_owned(), (data_type.to_owned(), header.value.to_vec()))
         };
-        Self(own.map(|header| (header.key.as_str(), header)).chain(users).map(convert).collect())
+        Self(plain.chain(escaped).map(convert).collect())
+    }
+
+    pub fn insert(&mut self, name: &str, text: &str) {
+        self.0.insert(name.to_owned(), ("String".to_owned(), text.into()));
+    }
+
+    /// Whether they include a valid `traceparent`.
+    pub fn has_context(&self) -> bool {
+        self.0.get(TRACEPARENT).is_some_and(|(data_type, value)| is_context(TRACEPARENT, data_type, value))
     }
 
     /// What counts toward the size of a message.
@@ -116,12 +120,16 @@ impl Attributes {
     }
 
     pub fn into_headers(self) -> Vec<(String, Vec<u8>)> {
-        let mut headers = Vec::with_capacity(self.0.len());
+        let (mut headers, has_context) = (Vec::with_capacity(self.0.len()), self.has_context());
         for (name, (data_type, value)) in self.0 {
+            let is_escaped = match CONTEXT_NAMES.contains(&name.as_str()) {
+                true => !(has_context && is_context(&name, &data_type, &value)),
+                false => is_own(&name),
+            };
             if data_type != "String" {
                 headers.push((format!("{TYPE}{name}"), data_type.into_bytes()));
             }
-            headers.push((if is_own(&name) { format!("{ESCAPED}{name}") } else { name }, value));
+            headers.push((if is_escaped { format!("{ESCAPED}{name}") } else { name }, value));
         }
         headers
     }
@@ -140,6 +148,16 @@ impl Attributes {
 
 fn is_own(name: &str) -> bool {
     OWN_NAMES.contains(&name) || OWN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// Whether an attribute with one of [`CONTEXT_NAMES`] is valid.
+fn is_context(name: &str, data_type: &str, value: &[u8]) -> bool {
+    data_type == "String"
+        && match name {
+            TRACEPARENT => TraceContext::parse(value).is_some(),
+            TRACESTATE => std::str::from_utf8(value).is_ok_and(TraceState::is_valid),
+            _ => true,
+        }
 }
 
 fn is_binary(data_type: &str) -> bool {

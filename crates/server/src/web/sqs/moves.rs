@@ -1,10 +1,10 @@
 //! The tasks that move messages out of a dead-letter queue.
 
 use super::error::{Error, Kind, failed, invalid};
-use super::request::{Request, is_fifo, required, within};
+use super::request::{Request, is_fifo, require_own_topic, required, within};
 use flotilla_broker::NamedQueue;
 use flotilla_broker::gateway::{Redrive, RedriveState, StartRedrive};
-use flotilla_types::Rate;
+use flotilla_types::{Rate, TopicName};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ pub(super) struct Input {
 pub(super) async fn start(request: &Request<'_>, input: Input) -> Result<Value, Error> {
     let Request { broker, context, .. } = *request;
     let queue = source(request, &input).await?;
-    let name = &queue.topic.name;
+    let name = topic_of(&queue)?;
     let rate = within("MaxNumberOfMessagesPerSecond", input.max_number_of_messages_per_second, 1..=RATE_MAX)?;
     if broker.queue_names(context, "", Some(name)).await.map_err(failed)?.is_empty() {
         return Err(invalid(format!(
@@ -34,10 +34,10 @@ pub(super) async fn start(request: &Request<'_>, input: Input) -> Result<Value, 
     let mut destination = None;
     if let Some(arn) = input.destination_arn.filter(|arn| !arn.is_empty()) {
         let found = request.queue_of_arn("DestinationArn", &arn).await?;
-        if is_fifo(&found) != is_fifo(&queue) || found.topic.name == *name {
+        if is_fifo(&found) != is_fifo(&queue) || found.group == queue.group {
             return Err(invalid("the destination must be another queue of the same type"));
         }
-        destination = Some(found.topic.name.clone());
+        destination = Some(topic_of(&found)?.clone());
     }
     let start = StartRedrive {
         source: name.clone(),
@@ -52,7 +52,7 @@ pub(super) async fn start(request: &Request<'_>, input: Input) -> Result<Value, 
 pub(super) async fn list(request: &Request<'_>, input: Input) -> Result<Value, Error> {
     let (queue, prefix) = (source(request, &input).await?, request.arn_prefix());
     let count = within("MaxResults", input.max_results, 1..=LISTED_MAX)?.unwrap_or(1);
-    let all = request.broker.list_redrives(request.context, &queue.topic.name).await.map_err(failed)?;
+    let all = request.broker.list_redrives(request.context, topic_of(&queue)?).await.map_err(failed)?;
     let describe = |redrive: Redrive| {
         let (status, reason) = match &redrive.state {
             RedriveState::Running => ("RUNNING", None),
@@ -64,7 +64,7 @@ pub(super) async fn list(request: &Request<'_>, input: Input) -> Result<Value, E
             "TaskHandle": (redrive.state == RedriveState::Running).then(|| handle(&queue, redrive.id)),
             "Status": status,
             "FailureReason": reason,
-            "SourceArn": format!("{prefix}{}", queue.topic.name),
+            "SourceArn": format!("{prefix}{}", queue.group),
             "DestinationArn": redrive.destination.as_ref().map(|name| format!("{prefix}{name}")),
             "MaxNumberOfMessagesPerSecond": redrive.rate.map(Rate::records),
             "ApproximateNumberOfMessagesMoved": redrive.moved,
@@ -87,7 +87,7 @@ pub(super) async fn cancel(request: &Request<'_>, input: Input) -> Result<Value,
     let queue = queue.map_err(|error| error.rekind(Kind::QueueDoesNotExist, Kind::ResourceNotFound))?;
     match request
         .broker
-        .cancel_redrive(request.context, &queue.group, &queue.topic.name, id)
+        .cancel_redrive(request.context, &queue.group, topic_of(&queue)?, id)
         .await
         .map_err(failed)?
     {
@@ -103,6 +103,11 @@ async fn source(request: &Request<'_>, input: &Input) -> Result<NamedQueue, Erro
     request.queue_of_arn("SourceArn", required("SourceArn", input.source_arn.as_deref())?).await
 }
 
+fn topic_of(queue: &NamedQueue) -> Result<&TopicName, Error> {
+    let purpose = "cannot be part of a move task; use `flotilla dead-letter replay`";
+    Ok(&require_own_topic(queue, purpose)?.name)
+}
+
 fn handle(queue: &NamedQueue, id: u64) -> String {
-    format!("{}:{id:016x}", queue.topic.name)
+    format!("{}:{id:016x}", queue.group)
 }

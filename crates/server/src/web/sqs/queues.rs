@@ -3,17 +3,21 @@
 use super::attributes::{Definition, UNSUPPORTED};
 use super::batch::is_identifier;
 use super::error::{Error, Kind, failed, invalid};
-use super::request::{OfQueue, Request, has_fifo_name, missing, required, within};
+use super::request::{
+    OfQueue, Request, Target, has_fifo_name, missing, name_in_url, own_topic, require_own_topic, required,
+    within,
+};
 use super::tags;
+use flotilla_broker::NamedQueue;
 use flotilla_broker::groups::{Seek, SeekTo};
-use flotilla_broker::queue::{CreateQueue, Depth, PolicyField, QueueChange};
+use flotilla_broker::queue::{CreateQueue, Depth, PartitionStats, PolicyField, QueueChange};
 use flotilla_types::error::Describe;
 use flotilla_types::sqs::{BATCH_MAX_BYTES, RETENTION_DELAY, boolean};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{GroupId, Reason, TopicName, dead_letter};
+use flotilla_types::{FeatureLevel, GroupId, Reason, TopicName, dead_letter};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const NAME_MAX_LEN: usize = 80;
 const PAGE_MAX: u32 = 1_000;
@@ -44,23 +48,26 @@ pub(super) struct Input {
 pub(super) async fn create(request: &Request<'_>, input: Input) -> Result<Value, Error> {
     let Request { broker, context, .. } = *request;
     let (given, attributes) = (input.queue_name.unwrap_or_default(), input.attributes.unwrap_or_default());
-    let name = TopicName::new(&given).map_err(|_| invalid_name(&given))?;
     let find = || async {
-        let found = broker.find_queue(context, &name, true).await.map_err(failed)?;
-        let Some(existing) = found.filter(|queue| queue.settings.implicit.is_none()) else { return Ok(None) };
+        let Some(existing) = request.find(&given, true).await?.filter(|queue| !awaits_creation(queue)) else {
+            return Ok(None);
+        };
         let current = Definition::of(&existing);
         check_equal(&current, &current.clone().with(request, &attributes).await?)?;
-        Ok::<_, Error>(Some(json!({"QueueUrl": request.url(&name)})))
+        Ok::<_, Error>(Some(json!({"QueueUrl": request.url(&given)})))
     };
     if let Some(response) = find().await? {
         return Ok(response);
     }
     let is_fifo = attributes.get("FifoQueue").is_some_and(|value| boolean(value) == Ok(true));
     let stem = if is_fifo { given.strip_suffix(".fifo").unwrap_or_default() } else { &given };
-    if given.len() > NAME_MAX_LEN || !is_identifier(stem, NAME_MAX_LEN) || is_fifo != has_fifo_name(&name) {
+    if given.len() > NAME_MAX_LEN || !is_identifier(stem, NAME_MAX_LEN) || is_fifo != has_fifo_name(&given) {
         return Err(invalid_name(&given));
     }
-    let definition = Definition::new(name.clone()).with(request, &attributes).await?;
+    let name = TopicName::new(&given).map_err(|_| invalid_name(&given))?;
+    let mut definition = Definition::new(&given).with(request, &attributes).await?;
+    // Clients fail messages on purpose, and expect the next ones. Below this level, the other settings imply it.
+    definition.settings.circuit_breaker = broker.has_level(FeatureLevel::V0_5).then_some(false);
     let group = GroupId::new(&given).map_err(|_| invalid_name(&given))?;
     let mut queue = QueueChange {
         policy: definition.policy.clone(),
@@ -97,15 +104,20 @@ pub(super) async fn create(request: &Request<'_>, input: Input) -> Result<Value,
         ..CreateQueue::new(queue)
     };
     match broker.create_queue(context, create).await {
-        // A concurrent request has created it, or the group reads only other topics.
+        // A concurrent request has created it, or the caller cannot see it.
         Err(error) if error.describe().reason == Reason::AlreadyExists => find().await?.ok_or_else(|| {
             let message = format!(
-                "queue {name} already exists, and reads a topic with another name; choose another name"
+                "queue {name} already exists, and reads topics that you may not describe; choose another name"
             );
             Error::new(Kind::QueueNameExists, message)
         }),
-        result => result.map(|_| json!({"QueueUrl": request.url(&name)})).map_err(failed),
+        result => result.map(|_| json!({"QueueUrl": request.url(&given)})).map_err(failed),
     }
+}
+
+/// Whether a worker has created the group on the topic of its name, so that it gets the policy of a new queue.
+fn awaits_creation(queue: &NamedQueue) -> bool {
+    queue.settings.implicit.is_some() && queue.topics.len() == 1 && own_topic(queue).is_some()
 }
 
 fn invalid_name(name: &str) -> Error {
@@ -127,8 +139,9 @@ fn check_equal(existing: &Definition, requested: &Definition) -> Result<(), Erro
 }
 
 pub(super) async fn url(request: &Request<'_>, input: Input) -> Result<Value, Error> {
-    let queue = request.named(&required("QueueName", input.queue_name)?, false).await?;
-    Ok(json!({"QueueUrl": request.url(&queue.topic.name)}))
+    let name = required("QueueName", input.queue_name)?;
+    request.target(&name, false).await?;
+    Ok(json!({"QueueUrl": request.url(&name)}))
 }
 
 pub(super) async fn list(request: &Request<'_>, input: Input) -> Result<Value, Error> {
@@ -143,23 +156,22 @@ pub(super) async fn list(request: &Request<'_>, input: Input) -> Result<Value, E
 
 pub(super) async fn list_sources(request: &Request<'_>, input: Input) -> Result<Value, Error> {
     let queue = request.queue(input.queue_url.as_deref()).await?;
-    let names =
-        request.broker.queue_names(request.context, "", Some(&queue.topic.name)).await.map_err(failed)?;
-    page(request, &input, "queueUrls", names)
+    let mut names = BTreeSet::new();
+    for topic in &queue.topics {
+        names.extend(
+            request.broker.queue_names(request.context, "", Some(&topic.name)).await.map_err(failed)?,
+        );
+    }
+    page(request, &input, "queueUrls", Vec::from_iter(names))
 }
 
 /// Without `MaxResults`, it has all names. SQS then omits those beyond its limit.
-fn page(
-    request: &Request<'_>,
-    input: &Input,
-    field: &str,
-    mut names: Vec<TopicName>,
-) -> Result<Value, Error> {
+fn page(request: &Request<'_>, input: &Input, field: &str, mut names: Vec<GroupId>) -> Result<Value, Error> {
     let size =
         within("MaxResults", input.max_results, 1..=PAGE_MAX)?.map_or(usize::MAX, |size| size as usize);
     names.retain(|name| Some(name.as_str()) > input.next_token.as_deref());
     let mut response =
-        json!({field: names.iter().take(size).map(|name| request.url(name)).collect::<Value>()});
+        json!({field: names.iter().take(size).map(|name| request.url(name.as_str())).collect::<Value>()});
     if names.len() > size {
         response["NextToken"] = names[size - 1].as_str().into();
     }
@@ -167,21 +179,23 @@ fn page(
 }
 
 pub(super) async fn get_attributes(request: &Request<'_>, input: Input) -> Result<Value, Error> {
-    let (queue, names) =
-        (request.queue(input.queue_url.as_deref()).await?, input.attribute_names.unwrap_or_default());
-    let group = request.broker.get_queue_group(request.context, &queue.group).await.map_err(failed)?;
-    // That has waited for the controller.
-    let queue = request.queue(input.queue_url.as_deref()).await?;
-    let (prefix, created) = (request.arn_prefix(), (queue.topic.created_at / 1000).to_string());
-    let mut all = Definition::of(&queue).attributes(&prefix);
-    all.insert("QueueArn", format!("{prefix}{}", queue.topic.name));
+    let (name, names) = (name_in_url(input.queue_url.as_deref())?, input.attribute_names.unwrap_or_default());
+    let (target, partitions) = describe(request, &name).await?;
+    let (definition, created_at) = match &target {
+        Target::Queue(queue) => {
+            (Definition::of(queue), own_topic(queue).unwrap_or(&queue.topics[0]).created_at)
+        }
+        Target::Topic(topic) => (Definition::of_topic(topic), topic.created_at),
+    };
+    let (prefix, created) = (request.arn_prefix(), (created_at / 1000).to_string());
+    let mut all = definition.attributes(&prefix);
+    all.insert("QueueArn", format!("{prefix}{name}"));
     all.extend([("CreatedTimestamp", created.clone()), ("LastModifiedTimestamp", created)]);
     let is_requested = |name: &str| names.iter().any(|given| given == name || given == "All");
-    let partitions =
-        group.iter().flat_map(|group| &group.partitions).filter(|of| of.topic == queue.topic.name);
-    for (name, count) in COUNTS.into_iter().filter(|(name, _)| is_requested(name)) {
+    let is_queue = matches!(target, Target::Queue(_));
+    for (name, count) in COUNTS.into_iter().filter(|(name, _)| is_queue && is_requested(name)) {
         // An autoscaler must not mistake an outage for an empty queue.
-        let counts = partitions.clone().map(|of| of.summary.as_ref().map(|summary| count(&summary.depth)));
+        let counts = partitions.iter().map(|of| of.summary.as_ref().map(|summary| count(&summary.depth)));
         all.insert(
             name,
             counts.sum::<Result<u64, _>>().map_err(|failure| Error::from(failure.clone()))?.to_string(),
@@ -191,23 +205,39 @@ pub(super) async fn get_attributes(request: &Request<'_>, input: Input) -> Resul
         let unset = UNSUPPORTED.iter().map(|(name, ..)| *name).chain(["All", "RedrivePolicy"]);
         unset.chain(all.keys().copied()).any(|known| known == name)
     };
-    if let Some(name) = names.iter().find(|name| !is_known(name)) {
-        let message =
-            format!("queue {} has no attribute {name:.80}; All returns those that it has", queue.topic.name);
+    if let Some(unknown) = names.iter().find(|name| !is_known(name)) {
+        let kind = if is_queue { "queue" } else { "topic" };
+        let message = format!("{kind} {name} has no attribute {unknown:.80}; All returns those that it has");
         return Err(Error::new(Kind::InvalidAttributeName, message));
     }
     all.retain(|name, _| is_requested(name));
     Ok(if all.is_empty() { json!({}) } else { json!({"Attributes": all}) })
 }
 
+/// The current state of a queue or a topic. Only a queue has statistics.
+async fn describe(request: &Request<'_>, name: &str) -> Result<(Target, Vec<PartitionStats>), Error> {
+    let is_new = request.find(name, false).await?.is_none();
+    let queue = match request.target(name, is_new).await? {
+        Target::Queue(queue) => queue,
+        topic @ Target::Topic(_) => return Ok((topic, Vec::new())),
+    };
+    let group = request.broker.get_queue_group(request.context, &queue.group).await.map_err(failed)?;
+    // That has waited for the controller.
+    Ok((request.target(name, false).await?, group.map(|group| group.partitions).unwrap_or_default()))
+}
+
 pub(super) async fn set_attributes(request: &Request<'_>, input: Input) -> Result<Value, Error> {
     let Request { broker, context, .. } = *request;
     let queue = request.current_queue(input.queue_url.as_deref()).await?;
     let attributes = input.attributes.ok_or_else(|| missing("Attributes"))?;
+    let current = Definition::of(&queue);
     let mut change =
-        Definition::of(&queue).with(request, &attributes).await?.change(queue.group, &attributes);
+        current.clone().with(request, &attributes).await?.change(queue.group.clone(), &attributes);
     // Frameworks repeat all attributes, and need no permission on the topic for that.
-    change.retention.take_if(|retention| retention.limit() == queue.topic.resolved.retention);
+    change.retention.take_if(|retention| retention.limit() == current.retention);
+    if change.retention.is_some() {
+        require_own_topic(&queue, "has the retention of that topic; change it with `flotilla topic update`")?;
+    }
     broker.change_queue(context, change).await.map_err(failed)?;
     broker.await_propagation(&[]).await;
     Ok(json!({}))
@@ -215,10 +245,7 @@ pub(super) async fn set_attributes(request: &Request<'_>, input: Input) -> Resul
 
 pub(super) async fn purge(request: &Request<'_>, input: OfQueue) -> Result<Value, Error> {
     let queue = request.current_queue(input.queue_url.as_deref()).await?;
-    // The group may read other topics too.
-    let partitions =
-        (0..queue.topic.partitions.len() as i32).map(|index| (queue.topic.name.to_string(), index)).collect();
-    let seek = Seek { group: queue.group, partitions, to: SeekTo::Latest, validate_only: false };
+    let seek = Seek { group: queue.group, partitions: Vec::new(), to: SeekTo::Latest, validate_only: false };
     let mut seeked = request.broker.skip_queue_records(request.context, seek).await.map_err(failed)?;
     seeked.errors.pop().map_or(Ok(json!({})), |partition| Err(partition.failure.into()))
 }

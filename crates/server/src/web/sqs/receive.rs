@@ -5,19 +5,27 @@ use super::error::{Error, failed};
 use super::message::{self, Attributes, TRACE_HEADER, WireAttributes};
 use super::receipts::{self, VISIBILITY_SECONDS};
 use super::request::{ACCOUNT, Request, is_fifo, within};
+use super::x_ray;
+use crate::web::records::{of_deliveries, render};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
+use flotilla_broker::QueuePull;
 use flotilla_broker::browse::{Converter, Record};
-use flotilla_broker::queue::{Delivery, Origin, Pull, Side};
+use flotilla_broker::queue::{Delivery, Origin, Side};
+use flotilla_broker::routes::Routes;
 use flotilla_types::sqs::WAIT_SECONDS;
-use flotilla_types::{TimestampMs, TopicId, limits};
+use flotilla_types::trace::{TRACEPARENT, TraceContext};
+use flotilla_types::{TimestampMs, TopicId, TopicName, limits};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The attribute of a job whose value is not text.
 const BODY_ENCODING: &str = "sqs.body_encoding";
+/// The attribute of a job whose queue reads several topics.
+const TOPIC: &str = "sqs.topic";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -30,12 +38,6 @@ pub(super) struct Input {
     attribute_names: Option<Vec<String>>,
     message_system_attribute_names: Option<Vec<String>>,
     message_attribute_names: Option<Vec<String>>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Output<'a> {
-    messages: Vec<Received<'a>>,
 }
 
 #[derive(Serialize)]
@@ -56,7 +58,8 @@ struct Received<'a> {
 
 /// What the response needs besides the deliveries.
 struct Format {
-    topic: TopicId,
+    routes: Arc<Routes>,
+    has_several_topics: bool,
     is_fifo: bool,
     system_names: Vec<String>,
     names: Vec<String>,
@@ -72,16 +75,16 @@ pub(super) async fn receive(request: &Request<'_>, input: Input) -> Result<Bytes
         within("VisibilityTimeout", input.visibility_timeout, VISIBILITY_SECONDS)?.map(receipts::lease);
     let wait = wait.unwrap_or(queue.settings.sqs.unwrap_or_default().wait_seconds);
     let poll = request.long_polls.admit(Duration::from_secs(wait.into()));
-    let pull = Pull {
+    let pull = QueuePull {
         group: queue.group.clone(),
-        topic: queue.topic.name.clone(),
+        topic: None,
         max_records: within("MaxNumberOfMessages", input.max_number_of_messages, 1..=ENTRIES_MAX as u32)?
             .unwrap_or(1),
         max_wait: poll.max_wait,
         lease,
         side: Side::Stable,
     };
-    let deliveries = broker.pull(context, pull).await.map_err(failed)?;
+    let deliveries = broker.pull_queue(context, pull).await.map_err(failed)?.deliveries;
     poll.finish(deliveries.is_empty())?;
     if deliveries.is_empty() {
         return Ok(Bytes::from_static(b"{}"));
@@ -92,7 +95,8 @@ pub(super) async fn receive(request: &Request<'_>, input: Input) -> Result<Bytes
         Box::pin(broker.settle(context, &queue.group, expired)).await.ok();
     }
     let format = Format {
-        topic: queue.topic.id,
+        routes: broker.routes(),
+        has_several_topics: queue.topics.len() > 1,
         is_fifo: is_fifo(&queue),
         system_names: [input.attribute_names, input.message_system_attribute_names]
             .into_iter()
@@ -103,13 +107,10 @@ pub(super) async fn receive(request: &Request<'_>, input: Input) -> Result<Bytes
         arn_prefix: request.arn_prefix(),
         now: broker.cluster_time(),
     };
-    let records: Vec<Record> = deliveries.iter().map(crate::web::records::of_delivery).collect();
-    let write = move |converter: Option<&Converter>, records: &[Record]| {
-        let messages =
-            deliveries.iter().zip(records).map(|(of, record)| format.convert(converter, of, record));
-        serde_json::to_vec(&Output { messages: messages.collect() }).expect("all keys are strings")
+    let write = move |converter: Option<&Converter>, _: &TopicName, record: &Record, delivery: &Delivery| {
+        serde_json::to_string(&format.convert(converter, delivery, record)).expect("all keys are strings")
     };
-    crate::web::records::render(broker, context, &queue.topic.name, records, write).await.map_err(failed)
+    render(broker, context, ("Messages", of_deliveries(deliveries)), "", write).await.map_err(failed)
 }
 
 impl Format {
@@ -121,6 +122,9 @@ impl Format {
     ) -> Received<'a> {
         let (origin, value) = (Origin::of(&delivery.record), record.value.as_deref().unwrap_or_default());
         let mut attributes = Attributes::of_headers(&record.headers, &self.names);
+        if self.has_several_topics {
+            attributes.insert(TOPIC, delivery.topic.as_str());
+        }
         let body = match (
             converter.and_then(|converter| converter.decode_for_export(record)),
             std::str::from_utf8(value),
@@ -128,13 +132,14 @@ impl Format {
             (Some(Ok(decoded)), _) => Cow::Owned(decoded.json),
             (_, Ok(text)) => Cow::Borrowed(text),
             (_, Err(_)) => {
-                attributes.0.insert(BODY_ENCODING.to_owned(), ("String".to_owned(), b"base64".to_vec()));
+                attributes.insert(BODY_ENCODING, "base64");
                 Cow::Owned(BASE64_STANDARD.encode(value))
             }
         };
+        let topic = self.routes.topics.get(&delivery.topic).map_or(TopicId(0), |topic| topic.id);
         // A dead letter keeps the ID of its message.
         let position =
-            origin.as_ref().map_or((self.topic, record.partition, record.offset), |origin| origin.position);
+            origin.as_ref().map_or((topic, record.partition, record.offset), |origin| origin.position);
         Received {
             message_id: message::id(position, record.message_id.as_deref(), record.timestamp),
             receipt_handle: receipts::handle(&delivery.id),
@@ -162,6 +167,8 @@ impl Format {
             message::unscoped_deduplication_id(group.as_deref().unwrap_or_default(), id).to_owned()
         });
         let count = delivery.delivery_count.saturating_add(origin.map_or(0, |origin| origin.attempts));
+        let header = |name: &str| record.headers.iter().rfind(|of| of.key == name).map(|of| &of.value);
+        let context = || TraceContext::parse(header(TRACEPARENT)?).map(x_ray::format);
         let all = [
             ("SenderId", Some(ACCOUNT.to_owned())),
             ("SentTimestamp", Some(record.timestamp.to_string())),
@@ -176,11 +183,8 @@ impl Format {
             ),
             ("MessageDeduplicationId", id),
             ("MessageGroupId", group),
-            (
-                "AWSTraceHeader",
-                record.headers.iter().rfind(|of| of.key == TRACE_HEADER).map(|of| text(&of.value)),
-            ),
-            ("DeadLetterQueueSourceArn", origin.map(|origin| format!("{}{}", self.arn_prefix, origin.topic))),
+            ("AWSTraceHeader", header(TRACE_HEADER).map(text).or_else(context)),
+            ("DeadLetterQueueSourceArn", origin.map(|origin| format!("{}{}", self.arn_prefix, origin.group))),
         ];
         let is_requested = |name: &str| self.system_names.iter().any(|given| given == name || given == "All");
         all.into_iter()

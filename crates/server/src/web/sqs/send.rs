@@ -1,16 +1,20 @@
-//! Sends messages.
+//! Sends messages to a queue or to a topic.
 
 use super::batch::{self, Batch};
 use super::error::{Error, Kind, failed, invalid};
 use super::message::{self, Attributes, TRACE_HEADER, WireAttributes};
-use super::request::{Request, is_fifo, required, text, within};
-use flotilla_broker::NamedQueue;
+use super::request::{Request, Target, has_fifo_name, is_fifo, name_in_url, required, text, within};
+use super::x_ray;
 use flotilla_broker::browse::Converter;
 use flotilla_broker::produce::{NewRecord, Sent};
-use flotilla_types::sqs::{DELAY_SECONDS, MESSAGE_HEADER, MESSAGE_MAX_BYTES};
+use flotilla_broker::routes::TopicRoute;
+use flotilla_types::GroupId;
+use flotilla_types::sqs::{DELAY_SECONDS, MESSAGE_HEADER, MESSAGE_MAX_BYTES, SqsAttributes};
+use flotilla_types::trace::TRACEPARENT;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use std::sync::Arc;
 
 /// Of a group ID and of a deduplication ID.
 const ID_MAX_LEN: usize = 128;
@@ -30,6 +34,14 @@ pub(super) struct Input {
     message_deduplication_id: Option<String>,
 }
 
+struct Destination {
+    topic: Arc<TopicRoute>,
+    /// `None` if the request names the topic.
+    queue: Option<GroupId>,
+    is_fifo: bool,
+    attributes: SqsAttributes,
+}
+
 struct Message {
     record: NewRecord,
     /// The size by the rules of SQS.
@@ -39,38 +51,52 @@ struct Message {
 }
 
 pub(super) async fn one(request: &Request<'_>, input: Input) -> Result<Value, Error> {
-    let queue = request.queue(input.queue_url.as_deref()).await?;
-    let message = convert(request, &queue, input)?;
-    check_size(&queue, &message)?;
-    store(request, &queue, vec![Ok(message)]).await?.remove(0)
+    let to = destination(request, input.queue_url.as_deref()).await?;
+    let message = convert(request, &to, input)?;
+    check_size(&to, &message)?;
+    store(request, &to, vec![Ok(message)]).await?.remove(0)
 }
 
 pub(super) async fn batch(request: &Request<'_>, input: Batch<Input>) -> Result<Value, Error> {
-    let queue = request.queue(input.queue_url.as_deref()).await?;
+    let to = destination(request, input.queue_url.as_deref()).await?;
     let (ids, entries) = input.split(|entry| entry.id.take())?;
     // As in SQS, this mistake fails the whole batch.
-    let needs_id = !queue.settings.sqs.unwrap_or_default().deduplicates_content;
-    for (id, entry) in ids.iter().zip(&entries).filter(|_| is_fifo(&queue)) {
+    let needs_id = !to.attributes.deduplicates_content;
+    for (id, entry) in ids.iter().zip(&entries).filter(|_| to.is_fifo) {
         if entry.message_group_id.is_none() || (needs_id && entry.message_deduplication_id.is_none()) {
             return Err(invalid(format!(
                 "entry {id} needs a MessageGroupId, and without ContentBasedDeduplication a MessageDeduplicationId"
             )));
         }
     }
-    let messages: Vec<_> = entries.into_iter().map(|entry| convert(request, &queue, entry)).collect();
+    let messages: Vec<_> = entries.into_iter().map(|entry| convert(request, &to, entry)).collect();
     let bytes: usize = messages.iter().flatten().map(|message| message.bytes).sum();
     if bytes > MESSAGE_MAX_BYTES as usize {
         let message =
             format!("the batch has {bytes} bytes, limit {MESSAGE_MAX_BYTES}; send fewer messages in each");
         return Err(Error::new(Kind::BatchRequestTooLong, message));
     }
-    let checked = messages
-        .into_iter()
-        .map(|message| message.and_then(|valid| check_size(&queue, &valid).map(|()| valid)));
-    batch::response(ids, store(request, &queue, checked.collect()).await?)
+    let checked =
+        messages.into_iter().map(|message| message.and_then(|valid| check_size(&to, &valid).map(|()| valid)));
+    batch::response(ids, store(request, &to, checked.collect()).await?)
 }
 
-fn convert(request: &Request<'_>, queue: &NamedQueue, input: Input) -> Result<Message, Error> {
+async fn destination(request: &Request<'_>, url: Option<&str>) -> Result<Destination, Error> {
+    Ok(match request.target(&name_in_url(url)?, false).await? {
+        Target::Queue(queue) => Destination {
+            topic: Arc::clone(queue.default_topic().map_err(failed)?),
+            is_fifo: is_fifo(&queue),
+            attributes: queue.settings.sqs.unwrap_or_default(),
+            queue: Some(queue.group),
+        },
+        Target::Topic(topic) => {
+            let is_fifo = has_fifo_name(topic.name.as_str());
+            Destination { topic, queue: None, is_fifo, attributes: SqsAttributes::default() }
+        }
+    })
+}
+
+fn convert(request: &Request<'_>, to: &Destination, input: Input) -> Result<Message, Error> {
     let now = request.broker.cluster_time();
     let body = required("MessageBody", input.message_body)?;
     message::check_body(&body)?;
@@ -82,6 +108,7 @@ fn convert(request: &Request<'_>, queue: &NamedQueue, input: Input) -> Result<Me
             fields[name] = checksum.into();
         }
     }
+    let has_context = attributes.has_context() || request.context.carried.is_some();
     let (bytes, mut headers) = (body.len() + attributes.bytes(), attributes.into_headers());
     headers.push((MESSAGE_HEADER.to_owned(), Vec::new()));
     let trace = text(request.head, "x-amzn-trace-id")
@@ -96,17 +123,22 @@ fn convert(request: &Request<'_>, queue: &NamedQueue, input: Input) -> Result<Me
         }
         headers.push((TRACE_HEADER.to_owned(), value));
     }
+    if !has_context {
+        let context =
+            headers.iter().find(|(name, _)| name == TRACE_HEADER).and_then(|(_, id)| x_ray::parse(id));
+        headers.extend(context.map(|context| (TRACEPARENT.to_owned(), context.to_string().into_bytes())));
+    }
     let group = check_id("MessageGroupId", input.message_group_id)?;
     let id = check_id("MessageDeduplicationId", input.message_deduplication_id)?;
-    let message_id = message_id(queue, group.as_deref(), id, &body)?;
+    let message_id = message_id(to, group.as_deref(), id, &body)?;
     let delay = match within("DelaySeconds", input.delay_seconds, DELAY_SECONDS)? {
-        Some(seconds @ 1..) if is_fifo(queue) => {
+        Some(seconds @ 1..) if to.is_fifo => {
             return Err(invalid(format!(
                 "DelaySeconds is {seconds}, but a FIFO queue has one delay; set it on the queue"
             )));
         }
-        Some(seconds) if !is_fifo(queue) => seconds,
-        _ => queue.settings.sqs.unwrap_or_default().delay_seconds,
+        Some(seconds) if !to.is_fifo => seconds,
+        _ => to.attributes.delay_seconds,
     };
     let record = NewRecord {
         key: group.map(String::into_bytes),
@@ -135,18 +167,18 @@ fn check_id(parameter: &str, id: Option<String>) -> Result<Option<String>, Error
 
 /// The ID by which the record is deduplicated.
 fn message_id(
-    queue: &NamedQueue,
+    to: &Destination,
     group: Option<&str>,
     id: Option<String>,
     body: &str,
 ) -> Result<Option<String>, Error> {
-    if !is_fifo(queue) {
-        return match id {
-            Some(_) => Err(invalid("MessageDeduplicationId requires a FIFO queue; omit it")),
-            None => Ok(None),
+    if !to.is_fifo {
+        return match (&id, &to.queue) {
+            (Some(_), Some(_)) => Err(invalid("MessageDeduplicationId requires a FIFO queue; omit it")),
+            _ => Ok(id),
         };
     }
-    let (group, attributes) = (required("MessageGroupId", group)?, queue.settings.sqs.unwrap_or_default());
+    let (group, attributes) = (required("MessageGroupId", group)?, to.attributes);
     let id = id.or_else(|| attributes.deduplicates_content.then(|| message::hex(&Sha256::digest(body))));
     let id = id.ok_or_else(|| {
         invalid("the message has no MessageDeduplicationId; add one, or enable the queue's ContentBasedDeduplication")
@@ -158,8 +190,8 @@ fn message_id(
     }))
 }
 
-fn check_size(queue: &NamedQueue, Message { bytes, .. }: &Message) -> Result<(), Error> {
-    let limit = queue.settings.sqs.unwrap_or_default().max_message_bytes;
+fn check_size(to: &Destination, Message { bytes, .. }: &Message) -> Result<(), Error> {
+    let limit = to.attributes.max_message_bytes;
     if *bytes > limit as usize {
         return Err(invalid(format!(
             "the message has {bytes} bytes, but the queue's MaximumMessageSize is {limit}"
@@ -171,11 +203,11 @@ fn check_size(queue: &NamedQueue, Message { bytes, .. }: &Message) -> Result<(),
 /// Stores the valid messages, and returns the result of each.
 async fn store(
     request: &Request<'_>,
-    queue: &NamedQueue,
+    to: &Destination,
     mut messages: Vec<Result<Message, Error>>,
 ) -> Result<Vec<Result<Value, Error>>, Error> {
-    let (Request { broker, context, .. }, topic) = (request, &queue.topic.name);
-    if queue.topic.resolved.schema_subject {
+    let (Request { broker, context, .. }, topic) = (request, &to.topic.name);
+    if to.topic.resolved.schema_subject {
         let encode_all = move |converter: &Converter| {
             messages.into_iter().map(|message| encode(converter, message?)).collect()
         };
@@ -191,10 +223,14 @@ async fn store(
         }));
     }
     while !records.is_empty() {
-        match broker.send_records(context, topic, &records).await.map_err(failed) {
+        let sent = match &to.queue {
+            Some(queue) => broker.send_jobs(context, queue, topic, &records).await,
+            None => broker.send_records(context, topic, &records).await,
+        };
+        match sent.map_err(failed) {
             Ok(sent) => {
                 for ((position, record), sent) in positions.iter().zip(&records).zip(sent) {
-                    results[*position].iter_mut().for_each(|fields| describe(queue, record, sent, fields));
+                    results[*position].iter_mut().for_each(|fields| describe(to, record, sent, fields));
                 }
                 break;
             }
@@ -225,16 +261,11 @@ fn invalid_record(error: &Error) -> Option<usize> {
     index.parse().ok().filter(|_| !error.is_retried() && !error.failure.outcome_unknown)
 }
 
-fn describe(
-    queue: &NamedQueue,
-    record: &NewRecord,
-    Sent { partition, offset, .. }: Sent,
-    fields: &mut Value,
-) {
-    let position = (queue.topic.id, partition, offset);
+fn describe(to: &Destination, record: &NewRecord, Sent { partition, offset, .. }: Sent, fields: &mut Value) {
+    let position = (to.topic.id, partition, offset);
     fields["MessageId"] =
         message::id(position, record.message_id.as_deref(), record.timestamp.unwrap_or_default()).into();
-    if is_fifo(queue) {
+    if to.is_fifo {
         fields["SequenceNumber"] = message::sequence_number(partition, offset).into();
     }
 }

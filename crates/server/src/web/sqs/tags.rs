@@ -1,7 +1,7 @@
-//! The tags of a queue, which are labels of its topic.
+//! The tags of a queue, which are labels of its own topic.
 
 use super::error::{Error, failed, invalid};
-use super::request::{OfQueue, Request, missing};
+use super::request::{OfQueue, Request, missing, own_topic, require_own_topic};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use flotilla_broker::TopicEdit;
 use flotilla_broker::routes::TopicRoute;
@@ -96,17 +96,14 @@ async fn edit(
         change(&mut labels).map(|()| TopicEdit { labels, ..TopicEdit::default() })
     };
     let queue = request.queue(url).await?;
-    request.broker.edit_topic(request.context, &queue.topic.name, false, &edit).await.map_err(failed)?;
+    let topic = require_own_topic(&queue, "has no tags; label that topic with `flotilla topic update`")?;
+    request.broker.edit_topic(request.context, &topic.name, false, &edit).await.map_err(failed)?;
     Ok(json!({}))
 }
 
 pub(super) async fn list(request: &Request<'_>, input: OfQueue) -> Result<Value, Error> {
     let queue = request.current_queue(input.queue_url.as_deref()).await?;
-    let tags: Labels = queue
-        .topic
-        .labels
-        .iter()
-        .filter_map(|(label, value)| Some((key_of(label)?, value.clone())))
-        .collect();
+    let labels = own_topic(&queue).into_iter().flat_map(|topic| &topic.labels);
+    let tags: Labels = labels.filter_map(|(label, value)| Some((key_of(label)?, value.clone()))).collect();
     Ok(if tags.is_empty() { json!({}) } else { json!({"Tags": tags}) })
 }

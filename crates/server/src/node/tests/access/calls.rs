@@ -388,7 +388,7 @@ fn log() -> Vec<Row> {
 }
 
 fn messaging() -> Vec<Row> {
-    let send = v1::SendRequest { topic: no(), records: vec![v1::NewRecord::default()] };
+    let send = v1::SendRequest { topic: no(), records: vec![v1::NewRecord::default()], ..Default::default() };
     let read = v1::ReadRequest { topic: no(), ..Default::default() };
     let open = v1::Subscription { group_id: no(), topics: vec![no()], ..Default::default() };
     let subscribe = v1::SubscribeRequest { open: Some(open), ack_ids: Vec::new() };
@@ -503,6 +503,22 @@ fn queue() -> Vec<Row> {
             "Queue/ReplayDeadLetters",
             v1::ReplayDeadLettersRequest { group_id: no(), topic: no(), ..Default::default() },
             &[("alter", "group:no"), ("read", "topic:no")],
+            Code::NotFound,
+        ),
+        row(
+            "Queue/ResolveQueue",
+            v1::ResolveQueueRequest { group_id: no() },
+            &[("describe", "group:no")],
+            Code::NotFound,
+        ),
+        row(
+            "Queue/WaitJobs",
+            v1::WaitJobsRequest {
+                group_id: no(),
+                jobs: vec![v1::wait_jobs_request::Address { topic: t(), ..Default::default() }],
+                max_wait: None,
+            },
+            &[("describe", "group:no"), ("describe", "topic:t")],
             Code::NotFound,
         ),
         row(

@@ -3,6 +3,7 @@
 use super::*;
 use crate::node::tests::console::log;
 use crate::node::tests::sqs::sqs;
+use crate::node::tests::subscriptions::subscribe;
 use crate::node::tests::web::{exchange, rest};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use std::collections::BTreeSet;
@@ -92,11 +93,12 @@ async fn every_route_authenticates_and_authorizes() {
 async fn every_route_of_the_http_api_authenticates_and_authorizes() {
     let (topic_acl, group_acl) = (("read", "topic:t"), ("read", "group:g"));
     let (describe_acl, alter_acl) = (("describe", "group:g"), ("alter", "group:g"));
-    let cases: [(_, _, &[_]); 10] = [
+    let cases: [(_, _, &[_]); 13] = [
         ("GET /v1/openapi.json", "", &[]),
         ("POST /v1/topics/{topic}/records", r#"{"records":[{"value":"a"}]}"#, &[("write", "topic:t")]),
         ("GET /v1/topics/{topic}/records", "", &[topic_acl]),
-        ("POST /v1/queues/{group}/pull", r#"{"topic":"t"}"#, &[topic_acl, group_acl]),
+        ("POST /v1/queues/{group}/jobs", r#"{"records":[{"value":"a"}]}"#, &[("write", "topic:t")]),
+        ("POST /v1/queues/{group}/pull", "{}", &[topic_acl, group_acl]),
         (
             "POST /v1/queues/{group}/settle",
             r#"{"settlements":[{"delivery_id":"AQID","outcome":"ack"}]}"#,
@@ -104,6 +106,12 @@ async fn every_route_of_the_http_api_authenticates_and_authorizes() {
         ),
         ("GET /v1/queues/{group}/jobs", "?topic=t", &[describe_acl, topic_acl]),
         ("GET /v1/queues/{group}/jobs/{topic}/{partition}/{offset}", "", &[topic_acl, describe_acl]),
+        ("GET /v1/queues/{group}/jobs/{partition}/{offset}", "", &[topic_acl, describe_acl]),
+        (
+            "POST /v1/queues/{group}/wait",
+            r#"{"jobs":[{"partition":0,"offset":0}]}"#,
+            &[("write", "topic:t"), describe_acl],
+        ),
         ("POST /v1/queues/{group}/cancel", r#"{"topic":"t","key":"k"}"#, &[topic_acl, group_acl, alter_acl]),
         (
             "POST /v1/queues/{group}/reschedule",
@@ -116,6 +124,7 @@ async fn every_route_of_the_http_api_authenticates_and_authorizes() {
     let (dev, _) = strict(AuthMode::Required).await;
     let (node, broker) = (&dev.node, &dev.node.broker);
     topic(broker, "t").await;
+    subscribe(broker, "g", &["t"], &[]).await;
     for (index, (route, body, acls)) in cases.into_iter().enumerate() {
         let path =
             route.replace("{topic}", "t").replace("{group}", "g").replace("{partition}/{offset}", "0/0");

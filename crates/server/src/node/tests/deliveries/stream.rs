@@ -101,7 +101,7 @@ impl Stream {
             }
             Response::LeaseLost(lost) => assert!(self.may_lose_leases, "{lost:?}"),
             Response::Cancelled(notice) => self.cancelled.extend(notice.delivery_ids),
-            Response::Group(_) | Response::Idle(_) | Response::Empty(_) => {}
+            Response::Group(_) | Response::Idle(_) | Response::Empty(_) | Response::Breaker(_) => {}
         }
         Ok(None)
     }

@@ -145,8 +145,11 @@ impl Cell<'_> {
             deliver_at_ms: input.deliver_at,
             ..Default::default()
         };
-        let mut request =
-            tonic::Request::new(v1::SendRequest { topic: self.topic.clone(), records: vec![record] });
+        let mut request = tonic::Request::new(v1::SendRequest {
+            topic: self.topic.clone(),
+            records: vec![record],
+            ..Default::default()
+        });
         for (name, value) in input.trace() {
             request.metadata_mut().insert(name, value.parse().unwrap());
         }

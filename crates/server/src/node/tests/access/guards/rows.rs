@@ -15,7 +15,8 @@ use flotilla_broker::monitor::{RecordLocation, TraceList};
 use flotilla_broker::produce::KafkaSession;
 use flotilla_broker::queue::share::{GroupConfigEdit, ShareHeartbeat};
 use flotilla_broker::queue::{
-    self, Due, JobSelection, JobSelector, LetterRun, LetterSelection, ListJobs, Policy, ReplayTo, Setting,
+    self, Due, JobAddress, JobSelection, JobSelector, LetterRun, LetterSelection, ListJobs, Policy, ReplayTo,
+    Setting,
 };
 use flotilla_broker::schedules::ScheduleChange;
 use flotilla_broker::schemas::{Format, NewSchema, RegisterSchema, UpdateSubject};
@@ -61,7 +62,7 @@ fn views() -> Vec<Row> {
         [] => broker.list_queues(caller, flotilla_broker::ListQueues::default()).await;
         ["describe group"] => broker.queue_results(caller, &cell.queue).await;
         ["describe topic"] => broker.queues_of_topic(caller, &cell.topic);
-        ["describe topic"] => broker.find_queue(caller, &cell.topic, false).await;
+        [] => broker.find_queue(caller, &cell.group, false).await;
         [] => broker.queue_names(caller, "", None).await;
         ["read topic"] => broker.list_redrives(caller, &cell.topic).await;
         ["read group", "read topic"] => broker.cancel_redrive(caller, &cell.queue, &cell.topic, 1).await;
@@ -80,9 +81,14 @@ fn views() -> Vec<Row> {
         ["read group"] => broker.find_cancelled(caller, &cell.queue, &[]).await;
         ["describe group", "read topic"] => broker.get_job(caller, &cell.queue, &cell.topic, (FIRST, Offset(0))).await;
         ["describe group", "read topic"] => broker.list_jobs(caller, &cell.queue, &cell.topic, &ListJobs::default()).await;
+        ["describe group", "describe topic"] => broker.wait_jobs(caller, &cell.queue, &[first_job(cell)], Duration::ZERO).await;
         ["read group", "read topic"] => broker.heartbeat(caller, native_join(cell)).await;
     };
     [bare, stored].concat()
+}
+
+fn first_job(cell: &Cell) -> JobAddress {
+    JobAddress { topic: cell.topic.clone(), partition: FIRST, offset: Offset(0) }
 }
 
 fn kafka() -> Vec<Row> {
