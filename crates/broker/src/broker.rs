@@ -11,8 +11,8 @@ mod subscription;
 
 pub use api::{
     AnyGroup, Change, ChangeResult, Changed, CoordinatorKey, DeletedQueue, Fetched, GroupList, GroupType,
-    KafkaMetadata, ListQueues, ListedGroup, LocalReplicas, NamedQueue, PasswordLogin, Quorum, QuorumReplica,
-    ScramChallenge, ShareGroup, TopicEdit, TopicUsage,
+    KafkaMetadata, ListQueues, ListedGroup, LocalReplicas, NamedQueue, PasswordLogin, Pulled, QueuePull,
+    Quorum, QuorumReplica, ResolvedQueue, ScramChallenge, ShareGroup, TopicEdit, TopicUsage,
 };
 
 use crate::access::quotas::Quotas;

@@ -261,6 +261,9 @@ const RECONNECT_GRACE_MAX: Duration = Duration::from_secs(300);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Settings)]
 #[serde(default, deny_unknown_fields)]
 pub struct QueuesConfig {
+    /// Whether a worker or a sender creates a missing queue group, or adds a topic to one. Use the same value on all nodes.
+    #[setting(default = true)]
+    pub auto_create: bool,
     /// The time that a new leader adds to the leases of its predecessor, so that workers can extend them.
     #[setting(default = "2s")]
     #[serde(with = "flotilla_types::duration")]

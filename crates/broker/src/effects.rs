@@ -44,10 +44,7 @@ impl QueueManager {
         let receives_letters = self.read_controller(|state| {
             state.queue_groups().with_dead_letter_topic(&topic.name).next().is_some()
         });
-        if group.as_str() == topic.name.as_str()
-            && receives_letters.unwrap_or(false)
-            && self.owns_dead_letters(&topic.name)
-        {
+        if receives_letters.unwrap_or(false) && self.letter_owner(&topic.name).as_ref() == Some(group) {
             message.push_str(", including the dead letters of other queues");
         }
         let effect = in_topic(EffectKind::Jobs, group.as_str(), topic, reach, message);

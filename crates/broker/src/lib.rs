@@ -66,7 +66,8 @@ pub use admin::partitions;
 pub use broker::{
     AnyGroup, Broker, Change, ChangeResult, Changed, CoordinatorKey, DeletedQueue, Fetched, GroupList,
     GroupType, KafkaMetadata, ListQueues, ListedGroup, LocalReplicas, NamedQueue, Parts, PasswordLogin,
-    Quorum, QuorumReplica, ScramChallenge, ShareGroup, TopicEdit, TopicUsage,
+    Pulled, QueuePull, Quorum, QuorumReplica, ResolvedQueue, ScramChallenge, ShareGroup, TopicEdit,
+    TopicUsage,
 };
 pub use config::Config;
 pub use consent::Consent;

@@ -20,6 +20,7 @@ mod request;
 mod schema;
 mod session;
 mod single;
+mod skipped;
 mod stages;
 mod timestamps;
 mod trace;
@@ -34,6 +35,7 @@ pub use request::{Answer, RecordError, Request};
 pub use schema::InvalidRecords;
 pub use session::KafkaSession;
 pub use single::{NewRecord, Sent};
+pub(crate) use skipped::Jobs;
 pub(crate) use stages::StageHistograms;
 pub use trace::ProduceTrace;
 

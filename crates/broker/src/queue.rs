@@ -36,7 +36,8 @@ mod types;
 
 pub use admin::groups::{CreateQueue, QueueChange, QueueGroup, UpdateQueue};
 pub use admin::jobs::{
-    CancelPage, Cancelled, Due, Job, JobPage, JobSelection, JobSelector, JobState, ListJobs, ReschedulePage,
+    CancelPage, Cancelled, Due, Job, JobAddress, JobPage, JobSelection, JobSelector, JobState, ListJobs,
+    ReschedulePage, WAIT_JOBS_MAX,
 };
 pub use admin::list::{ListedQueue, QueuePage};
 pub use admin::stats::{OpenTransaction, PartitionStats, QueueSummary};
@@ -53,15 +54,17 @@ pub use state::outcomes::SideStats;
 pub use state::results::{FailedAttempt, STEP, STEPS, StepResults};
 pub use types::error::Error;
 pub use types::fields::PolicyField;
-pub use types::obstacle::Obstacle;
+pub use types::obstacle::{Obstacle, OpenBreakers};
 pub use types::request::{
-    Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, Side, StreamOptions, TenantBreaker,
+    BreakerPause, Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, Side, StreamOptions,
+    TenantBreaker,
 };
 pub use types::stack::with_stack;
 
 pub(crate) use admin::stats::total_depth;
 pub(crate) use dead_letters::owner::owning_queue;
 pub(crate) use log::LogReader;
+pub(crate) use manager::implicit::missing_queue;
 pub(crate) use manager::{Local, QueueManager};
 pub(crate) use partition::{configure, read_queue};
 pub(crate) use state::decisions::released;
@@ -87,6 +90,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<admin::list::GetUsed>(),
     Handler::of::<admin::list::GetWorkers>(),
     Handler::of::<admin::jobs::FindJobs>(),
+    Handler::of::<admin::jobs::WatchJobs>(),
     Handler::of::<delivery::settle::Settle>(),
     Handler::of::<delivery::stage::StageSettlements>(),
     Handler::of::<admin::stats::GetStats>(),

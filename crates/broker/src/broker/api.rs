@@ -27,6 +27,7 @@ mod node;
 mod owners;
 mod passwords;
 mod queue_changes;
+mod queue_sends;
 mod queues;
 mod quotas;
 mod readiness;
@@ -38,6 +39,7 @@ mod schemas;
 mod traces;
 mod transactions;
 mod visibility;
+mod waits;
 mod warnings;
 mod whole_queues;
 
@@ -47,7 +49,7 @@ pub use kafka::{CoordinatorKey, KafkaMetadata};
 pub use kafka_cluster::{LocalReplicas, Quorum, QuorumReplica};
 pub use kafka_share_groups::ShareGroup;
 pub use kafka_topics::TopicEdit;
-pub use named_queues::NamedQueue;
+pub use named_queues::{NamedQueue, Pulled, QueuePull, ResolvedQueue};
 pub use passwords::{PasswordLogin, ScramChallenge};
 pub use queue_changes::DeletedQueue;
 pub(super) use record_warnings::KnownGroups;
@@ -87,6 +89,7 @@ pub(super) const OPERATIONS: &[&[super::gate::probe::Declaration]] = &[
     schemas::OPERATIONS,
     traces::OPERATIONS,
     transactions::OPERATIONS,
+    waits::OPERATIONS,
     warnings::OPERATIONS,
     whole_queues::OPERATIONS,
 ];

@@ -13,7 +13,7 @@ use crate::queue::{Error, PolicyField, QueueManager, dead_letter_topic};
 use flotilla_machine::controller::GroupRecord;
 use flotilla_machine::queue::Definition;
 use flotilla_types::effect::{Count, EffectKind};
-use flotilla_types::{Failure, GroupId, Offset, Reason, TopicName, shell};
+use flotilla_types::{Failure, GroupId, Offset, Reason, TimestampMs, TopicName, shell};
 use std::collections::BTreeSet;
 
 /// The largest backlog of a topic whose jobs are read to count those that a filter excludes.
@@ -106,20 +106,36 @@ impl QueueManager {
         context: &Context,
         group: &GroupId,
         moves: &[Move],
+        reach: Reach,
     ) -> Vec<Planned> {
         let mut effects = Vec::new();
-        for moves in
-            moves.chunk_by(|a, b| a.topic == b.topic).filter(|_| context.consent.concerns(Reach::Named))
-        {
+        for moves in moves.chunk_by(|a, b| a.topic == b.topic).filter(|_| context.consent.concerns(reach)) {
             let Ok(topic) = self.topic_state(&moves[0].topic) else { continue };
             let cut_of = |partition| {
                 let step = moves.iter().find(|step| step.partition == partition)?;
                 Some(Cut::Skip { group: group.clone(), before: Some(Offset(step.to)) })
             };
             let count = self.survey(&topic, &cut_of).await.jobs_of(group);
-            effects.extend(self.jobs_effect(context, (group, &topic), count, Reach::Named));
+            effects.extend(self.jobs_effect(context, (group, &topic), count, reach));
         }
         effects
+    }
+
+    /// The records that were appended to these topics after a time, or all. With `is_bound`, it is marked as an upper bound.
+    #[crate::boxed]
+    pub(crate) async fn count_appended(
+        &self,
+        topics: &BTreeSet<TopicName>,
+        after: Option<TimestampMs>,
+        is_bound: bool,
+    ) -> Count {
+        let mut counts = Vec::new();
+        for name in topics {
+            let Ok(topic) = self.topic_state(name) else { continue };
+            counts.push(self.survey_topic(&topic, Cut::After(after)).await.records);
+        }
+        let count = counts.into_iter().sum();
+        if is_bound { upper_bound(count) } else { count }
     }
 
     /// A group is deleted, or only stops reading a topic.

@@ -10,7 +10,7 @@ use crate::queue::{Error, LETTERS_GROUP, QueueManager, Run, owning_queue, read_q
 use flotilla_machine::queue::Queue;
 use flotilla_raft::Shard;
 use flotilla_types::effect::Count;
-use flotilla_types::{GroupId, NodeId, Offset, PartitionId, ShardId, dead_letter, record};
+use flotilla_types::{GroupId, NodeId, Offset, PartitionId, ShardId, TimestampMs, dead_letter, record};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -37,6 +37,8 @@ pub(crate) enum Cut {
     Skip { group: GroupId, before: Option<Offset> },
     /// The jobs of one group that this filter excludes.
     Filter { group: GroupId, filter: String },
+    /// Removes nothing, and counts the records that were appended after this time, or all.
+    After(Option<TimestampMs>),
     /// Removes nothing, and finds the records whose keys belong to other partitions, from the start of this group on.
     Misplaced { group: GroupId, placement: KeyPlacement },
 }
@@ -207,6 +209,12 @@ impl QueueManager {
                 }
             }
             Cut::Skip { group, before } => ranges.push((group, (zero, before.unwrap_or(end).min(end)))),
+            Cut::After(None) => losses.records = self.count_records(&shard, (start, end)).await,
+            Cut::After(Some(time)) => {
+                let first = self.log.reader.offset_at(id, time.saturating_add(1)).await?;
+                let from = first.map_or(end, |(offset, _)| offset.max(start));
+                losses.records = self.count_records(&shard, (from, end)).await;
+            }
             Cut::Misplaced { group, placement } => {
                 let from = read_queue(&shard, &group, Queue::start).map_or(start, |first| first.max(start));
                 losses.records = self.count_misplaced(&shard, from, placement).await?;

@@ -226,6 +226,7 @@ impl Gateway {
         };
         let request = produce::Request {
             has_jobs: false,
+            queue: None,
             has_copies: request.has_copies,
             topic: request.topic,
             partition: request.partition,

@@ -8,7 +8,7 @@ use crate::admin::Error;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::queue::manager::policy::PolicyDto;
-use crate::queue::{self, Delivery, Event, Open, Receiver, Room, StreamOptions};
+use crate::queue::{self, BreakerPause, Delivery, Event, Open, Receiver, Room, StreamOptions};
 use bytes::Bytes;
 use flotilla_filter::Filter;
 use flotilla_types::{Failure, GroupId, MemberId, Monotonic, NodeId};
@@ -35,6 +35,7 @@ pub(crate) enum EventDto {
     Records(Vec<Delivery>),
     Lost(Vec<DeliveryId>),
     Cancelled(Vec<DeliveryId>),
+    Breaker(Option<BreakerPause>),
     Empty,
     Idle(bool),
     Group { created: bool, policy: PolicyDto },
@@ -222,6 +223,7 @@ impl Gateway {
         Ok(Some(match event {
             Event::Records(deliveries) => EventDto::Records(deliveries),
             Event::Lost(ids) => EventDto::Lost(ids.into_iter().map(DeliveryId).collect()),
+            Event::Breaker(open) => EventDto::Breaker(open),
             Event::Cancelled(ids) => EventDto::Cancelled(ids.into_iter().map(DeliveryId).collect()),
             Event::Empty => EventDto::Empty,
             Event::Idle(is_idle) => EventDto::Idle(is_idle),
@@ -302,6 +304,7 @@ impl RemoteStream {
                     Event::Records(self.gateway.queues.deliver(&self.context, &self.group, deliveries)?)
                 }
                 Some(EventDto::Lost(ids)) => Event::Lost(ids.into_iter().map(|id| id.0).collect()),
+                Some(EventDto::Breaker(open)) => Event::Breaker(open),
                 Some(EventDto::Cancelled(ids)) => Event::Cancelled(ids.into_iter().map(|id| id.0).collect()),
                 Some(EventDto::Empty) => Event::Empty,
                 Some(EventDto::Group { created, policy }) => {

@@ -283,6 +283,13 @@ impl Run {
         if origin.as_ref().is_some_and(|origin| !origin.is_copy) {
             return Err(refuse("has no copy of its record; replay it with `flotilla dead-letter replay`"));
         }
+        // All queues of that topic would run it again.
+        let is_shared = origin.as_ref().is_some_and(|origin| origin.group.as_str() != origin.topic.as_str());
+        if is_shared && self.start.destination.is_none() {
+            return Err(refuse(
+                "has failed in a queue that shares its topic; replay it with `flotilla dead-letter replay`",
+            ));
+        }
         let destination = self.start.destination.clone().or(origin.map(|origin| origin.topic));
         let headers = headers.into_iter().filter(|header| !header.key.starts_with(Origin::HEADER_PREFIX));
         let record = NewRecord {

@@ -181,15 +181,7 @@ pub(crate) fn check(request: &Request, rules: Rules, validator: Option<Validator
     }
     let mut found = Found { rules, ..Found::default() };
     let (mut scratch, max_record_bytes) = (Vec::new(), rules.max_record_bytes.max(limits::RECORD_MAX_BYTES));
-    let plain: &[u8] = if header.compression == Compression::None {
-        &request.body
-    } else {
-        compression::check_frame(header.compression, &request.body)?;
-        let limit = limits::largest_body(max_record_bytes).max(limits::BATCH_MAX_DECOMPRESSED_BYTES);
-        let limit = limit.min(compression::expansion_limit(request.body.len()));
-        compression::decompress_within(header.compression, &request.body, limit, &mut scratch)?;
-        &scratch
-    };
+    let plain = decompressed(request, max_record_bytes, &mut scratch)?;
     record::walk_within(plain, header.record_count, max_record_bytes, &mut found)?;
     let has_duration = |index: u32| found.times.range((index, 0)..=(index, u64::MAX)).next().is_some();
     found.in_seconds.retain(|error| !has_duration(error.index));
@@ -224,6 +216,23 @@ pub(crate) fn check(request: &Request, rules: Rules, validator: Option<Validator
         has_queue_times,
         last_due,
     })
+}
+
+/// The records of a native batch, which are in `scratch` if it is compressed.
+pub(super) fn decompressed<'a>(
+    request: &'a Request,
+    max_record_bytes: usize,
+    scratch: &'a mut Vec<u8>,
+) -> Result<&'a [u8], Error> {
+    let codec = request.header.compression;
+    if codec == Compression::None {
+        return Ok(&request.body[..]);
+    }
+    compression::check_frame(codec, &request.body)?;
+    let limit = limits::largest_body(max_record_bytes).max(limits::BATCH_MAX_DECOMPRESSED_BYTES);
+    let limit = limit.min(compression::expansion_limit(request.body.len()));
+    compression::decompress_within(codec, &request.body, limit, scratch)?;
+    Ok(&scratch[..])
 }
 
 /// A native body with `times` in place of the durations. With `clears_timestamps`, all its records have the batch's base

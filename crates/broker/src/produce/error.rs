@@ -9,9 +9,14 @@ use flotilla_machine::partitions::Refusal;
 use flotilla_types::compression::DecompressError;
 use flotilla_types::error::Describe;
 use flotilla_types::record::{WalkError, kafka};
+use flotilla_types::text::abbreviate;
 use flotilla_types::topic::KeyHash;
 use flotilla_types::{Failure, GroupId, LeaderHint, Mutant, PartitionId, Reason, TopicName, planted};
 use std::time::Duration;
+
+/// The errors of this many skipped jobs in a batch have details, and this much of the filter, so that all fit in a response.
+const SKIPPED_DETAILS_MAX: usize = 500;
+const FILTER_MAX_BYTES: usize = 300;
 
 /// Why a batch was not acknowledged. It is not in the log, unless [`Error::is_outcome_unknown`].
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -106,7 +111,16 @@ pub enum Error {
         /// The topic's retention time.
         retention: Duration,
     },
-    /// The queue of a job could not be created.
+    /// The filter of their queue would skip jobs.
+    #[error("record {}: {}", .records.first().unwrap_or(&0), skipped(.queue, .topic, .filter).message)]
+    Skipped {
+        queue: GroupId,
+        topic: TopicName,
+        filter: String,
+        /// The records' indexes in the request.
+        records: Vec<u32>,
+    },
+    /// The queue of a job does not exist, and could not be created.
     #[error("{}", .0.message)]
     Queue(Box<Failure>),
     /// Its transaction did not let the partition join, or is another one.
@@ -233,6 +247,13 @@ impl Error {
             Self::Kafka(error) => error.record_index().map(one).unwrap_or_default(),
             Self::Schema(invalid) => invalid.records.clone(),
             Self::TimeUnit(records) => records.clone(),
+            Self::Skipped { queue, topic, filter, records } => {
+                let detailed = skipped(queue, topic, filter);
+                let brief = Failure::new(Reason::InvalidRecord, "the queue's filter would skip the job");
+                let failures =
+                    std::iter::repeat_n(detailed, SKIPPED_DETAILS_MAX).chain(std::iter::repeat(brief));
+                records.iter().zip(failures).map(|(&index, failure)| RecordError { index, failure }).collect()
+            }
             Self::MissingKeys { records, .. } => {
                 let failure = Failure::new(
                     Reason::InvalidRecord,
@@ -281,6 +302,11 @@ impl Describe for Error {
             Self::MissingKeys { records, .. } => {
                 Failure::new(Reason::InvalidArgument, message).with("record", records.first().unwrap_or(&0))
             }
+            Self::Skipped { queue, topic, filter, records } => {
+                let metadata = skipped(queue, topic, filter).metadata;
+                Failure { metadata, ..Failure::new(Reason::InvalidArgument, message) }
+                    .with("record", records.first().unwrap_or(&0))
+            }
             Self::Transaction(failure) | Self::ReadOnly(failure) | Self::Queue(failure) => {
                 (**failure).clone()
             }
@@ -308,6 +334,15 @@ impl Describe for Error {
             }
         }
     }
+}
+
+fn skipped(queue: &GroupId, topic: &TopicName, filter: &str) -> Failure {
+    let filter = abbreviate(filter, FILTER_MAX_BYTES);
+    let message = format!(
+        "queue {queue} would skip the job, which does not match its filter `{filter}`; give it a matching routing key, key \
+         or headers, or publish it to topic {topic} instead"
+    );
+    Failure::new(Reason::InvalidRecord, message).with("group_id", queue).with("filter", filter)
 }
 
 fn body(error: &WalkError, message: String) -> Failure {

@@ -3,8 +3,8 @@
 use super::ProduceTrace;
 use bytes::Bytes;
 use flotilla_types::{
-    Batch, BatchHeader, Failure, Offset, PartitionId, Permission, Resource, TimestampMs, TopicId, TopicName,
-    TransactionalId,
+    Batch, BatchHeader, Failure, GroupId, Offset, PartitionId, Permission, Resource, TimestampMs, TopicId,
+    TopicName, TransactionalId,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -31,6 +31,8 @@ pub struct Request {
     pub default_dedup_window: Option<Duration>,
     /// Whether the records are jobs, which require the topic to have a queue group.
     pub has_jobs: bool,
+    /// The queue of the jobs. `None` for the one of the topic's name.
+    pub queue: Option<GroupId>,
     /// Whether the records are copies of stored ones, to which the default deduplication window does not apply.
     pub has_copies: bool,
     /// How long to wait for the outcome; zero = the node's default.
@@ -62,6 +64,7 @@ impl Request {
             transactional_id: None,
             default_dedup_window: None,
             has_jobs: false,
+            queue: None,
             has_copies: false,
             timeout: Duration::ZERO,
             trace: None,

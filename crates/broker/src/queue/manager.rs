@@ -3,6 +3,7 @@
 pub(crate) mod append_once;
 mod compacted;
 pub(super) mod edit;
+pub(super) mod implicit;
 mod lifecycle;
 pub(crate) mod message_ids;
 pub(crate) mod policy;
@@ -13,6 +14,7 @@ pub(crate) mod recent_pulls;
 pub(crate) mod registry;
 mod restoring;
 pub(super) mod routing;
+mod start;
 pub(super) mod suspensions;
 pub(crate) mod sync;
 
@@ -29,6 +31,7 @@ use crate::admin::Admin;
 use crate::core::Core;
 use crate::groups::GroupCoordinator;
 use crate::transactions::TransactionCoordinator;
+use flotilla_filter::Filter;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Monotonic, NodeId, ShardId, TopicName};
 use parking_lot::Mutex;
@@ -99,11 +102,16 @@ pub(crate) struct Local {
     pub(super) counters: Counters,
     pub results: ResultTable,
     pub(super) suspensions: Suspensions,
-    /// By group, topic and side.
-    pub(super) pull_lines: Lines<(GroupId, TopicName, usize), Polls>,
+    /// By group, topics and side.
+    pub(super) pull_lines: Lines<(GroupId, Vec<TopicName>, usize), Polls>,
     /// By group, side and worker.
     pub(super) comparisons: Lines<(GroupId, usize, Option<u64>), Comparison>,
     pub(super) recent_pulls: recent_pulls::RecentPulls,
+    /// The groups that were deleted, which senders must not create again.
+    deleted: recent_pulls::RecentPulls,
+    /// Those of them that had workers, which workers must not create again either.
+    deleted_in_use: recent_pulls::RecentPulls,
+    pub(super) job_watches: super::admin::jobs::Watches,
 }
 
 impl Local {
@@ -151,6 +159,14 @@ impl Local {
 }
 
 impl QueueManager {
+    /// Compiles the filter of a group, or finds it in the cache.
+    pub(crate) fn compile_filter(&self, text: &str) -> Result<Filter, crate::produce::Error> {
+        let compiled = self.log.filters.compile(text.to_owned(), self.clock.monotonic());
+        compiled.map_err(|error| {
+            crate::produce::Error::Unavailable(format!("the queue's filter is invalid: {error}"))
+        })
+    }
+
     /// Looks up a partition by its shard. Fails unless this node leads it.
     pub(crate) fn led_place(&self, id: ShardId) -> Result<(TopicPartition, Arc<Shard>), Error> {
         let routes = self.routes();

@@ -109,6 +109,7 @@ fn advice(name: &str) -> (Tone, &'static str) {
             Warning,
             "Check the last errors of the retrying jobs. Fix their cause, or cancel the tenant's jobs.",
         ),
+        cause::BREAKER_OPEN => (Warning, "Fix the handler's error. Deliveries resume when a probe succeeds."),
         cause::ISOLATED => (
             Warning,
             "Check why the job's workers crashed. Use a longer lease, add a worker, or cancel the job.",

@@ -9,23 +9,27 @@ use crate::request::Request;
 use crate::ui;
 use crate::url::Url;
 use flotilla_broker::Change;
-use flotilla_broker::queue::{CreateQueue, Policy, Settings};
+use flotilla_broker::queue::{CreateQueue, Policy, QueueChange, Settings};
 use flotilla_types::GroupId;
+use flotilla_types::api::QueueStart;
 use flotilla_types::limits::TOPIC_MAX_PARTITIONS;
 use maud::{Markup, html};
 
 const NAME: &str = "name";
 const PARTITIONS: &str = "partitions";
+const START: &str = "start";
 
 pub(super) struct Create {
     partitions: Option<u32>,
+    start: Option<QueueStart>,
     changes: Changes,
 }
 
 impl Create {
     fn creation(&self) -> Change {
         let partition_count = self.partitions.unwrap_or(0);
-        Change::CreateQueue(CreateQueue { partition_count, ..CreateQueue::new(self.changes.queue.clone()) })
+        let queue = QueueChange { start: self.start.unwrap_or_default(), ..self.changes.queue.clone() };
+        Change::CreateQueue(CreateQueue { partition_count, ..CreateQueue::new(queue) })
     }
 }
 
@@ -43,6 +47,7 @@ impl Action for Create {
             div.fields {
                 (field(NAME, "Name").required().autofocus().hint("Also of its topic. If that exists, its records become jobs"))
                 (field(PARTITIONS, "Partitions").placeholder("Cluster default").hint("Of a new topic. Can be increased later, but not reduced"))
+                (field(START, "Start").placeholder("oldest").hint("In an existing topic: oldest, end, or a time such as 2026-11-01T10:00Z"))
             }
             (fields::render(params, &Policy::default(), &Settings::default()))
         })))
@@ -57,7 +62,15 @@ impl Action for Create {
             let count = text.trim().parse().ok().filter(|count| (1..=TOPIC_MAX_PARTITIONS).contains(count));
             count.ok_or_else(|| format!("expected 1 to {TOPIC_MAX_PARTITIONS}"))
         };
+        // A relative time would differ between the review and the change.
+        let start = |text: &str| match text.trim() {
+            text if text.starts_with('-') => {
+                Err("expected end, oldest, or a time such as 2026-11-01T10:00Z".to_owned())
+            }
+            text => QueueStart::parse(text, 0),
+        };
         Ok(Self {
+            start: params.optional_with(START, start)?,
             partitions: params.optional_with(PARTITIONS, partitions)?,
             changes: Changes::parse(params, params.required_with(NAME, |name| GroupId::new(name.trim()))?)?,
         })
@@ -69,7 +82,13 @@ impl Action for Create {
 
     fn command(&self) -> String {
         let partitions = self.partitions.map(|count| ("--partitions", count.to_string()));
-        self.changes.command("queue create", &[&self.name()], partitions.as_slice())
+        let start = match self.start {
+            Some(QueueStart::End) => Some(("--start", "end".to_owned())),
+            Some(QueueStart::At(time)) => Some(("--start", time.to_string())),
+            _ => None,
+        };
+        let options: Vec<_> = partitions.into_iter().chain(start).collect();
+        self.changes.command("queue create", &[&self.name()], &options)
     }
 
     fn change(&self) -> Option<Change> {

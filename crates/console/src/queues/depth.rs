@@ -82,7 +82,7 @@ fn notes(known: &[&QueueSummary]) -> Markup {
                 @if transactions.len() > 1 { " and " (transactions.len() - 1) " more" }
             }
         }
-        @if blocked > 0 { p.detail { "Behind an earlier job with the same key: " (counted(ui::number(blocked), "job")) } }
+        @if blocked > 0 { p.detail { "Behind other jobs of the same key or tenant: " (counted(ui::number(blocked), "job")) } }
         @if unscanned > 0 {
             p.detail { "The counts are approximate: " (counted(ui::number(unscanned), "unscanned record")) " may be in another state." }
         }

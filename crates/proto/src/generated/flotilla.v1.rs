@@ -5045,8 +5045,8 @@ pub mod receive_request {
         /// If true, the server sends ReceiveResponse.idle.
         #[prost(bool, tag = "13")]
         pub report_idle: bool,
-        /// In a group with fair_by, the leader stops delivering a tenant's records to this worker after
-        /// consecutive failures. Delivery.tenant is set if it does so.
+        /// Gives this worker its own circuit breaker instead of the group's, and with fair_by one for each
+        /// tenant. Delivery.tenant is then set.
         #[prost(message, optional, tag = "14")]
         pub tenant_breaker: ::core::option::Option<TenantBreaker>,
         /// Increases with each stream that this member opens. A stream fails without any effect if the
@@ -5061,11 +5061,15 @@ pub mod receive_request {
         /// If true, the server sends ReceiveResponse.cancelled.
         #[prost(bool, tag = "17")]
         pub report_cancelled: bool,
+        /// If true, the server sends ReceiveResponse.breaker. A worker with credit_limits prefetches, so
+        /// the group's circuit breaker applies to it only if it sets this too.
+        #[prost(bool, tag = "18")]
+        pub report_breaker: bool,
     }
-    /// A circuit breaker for each tenant and partition. After a pause, one record is the probe.
+    /// The options of a worker's own circuit breaker. After a pause, one record is the probe.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct TenantBreaker {
-        /// The number of consecutive failures that opens it. 0 disables it.
+        /// The number of consecutive failures that opens it. With 0, the message is ignored.
         #[prost(int32, tag = "1")]
         pub failures: i32,
         /// The first pause, which each failed probe doubles. Defaults to 1 second; at most 1 hour.
@@ -5075,8 +5079,8 @@ pub mod receive_request {
         #[prost(message, optional, tag = "3")]
         pub pause_max: ::core::option::Option<::prost_types::Duration>,
     }
-    /// Delivery mode for a worker that is testing whether an outage is over. Records are delivered one
-    /// at a time from the next priority and tenant, avoiding the oldest, which may be a poison record.
+    /// Delivery mode for a worker with a circuit breaker of its own. Records are delivered one at a
+    /// time, avoiding the oldest, which may be a poison record.
     #[derive(
         Clone,
         Copy,
@@ -5134,11 +5138,25 @@ pub mod receive_request {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReceiveResponse {
-    #[prost(oneof = "receive_response::Response", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "receive_response::Response", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub response: ::core::option::Option<receive_response::Response>,
 }
 /// Nested message and enum types in `ReceiveResponse`.
 pub mod receive_response {
+    /// A circuit breaker that applies to this worker has opened, or deliveries have resumed. Release
+    /// the jobs of this stream that have not started, as unprocessed.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Breaker {
+        /// True if the worker receives only probes. False if at most some tenants are paused.
+        #[prost(bool, tag = "1")]
+        pub open: bool,
+        /// The number of consecutive failures.
+        #[prost(int32, tag = "2")]
+        pub failures: i32,
+        /// The pause before the next probe.
+        #[prost(message, optional, tag = "3")]
+        pub pause: ::core::option::Option<::prost_types::Duration>,
+    }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Empty {}
     /// Leased jobs that have been cancelled. Their leases remain valid. Release those that have not
@@ -5209,6 +5227,9 @@ pub mod receive_response {
         /// Sent only if Open.report_cancelled is set, and again on each stream that names them in `held`.
         #[prost(message, tag = "7")]
         Cancelled(Cancelled),
+        /// Sent only if Open.report_breaker is set.
+        #[prost(message, tag = "8")]
+        Breaker(Breaker),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6128,7 +6149,8 @@ pub mod stats_response {
         /// Set if the partition leader could not be queried. The remaining fields are then not valid.
         #[prost(message, optional, tag = "3")]
         pub error: ::core::option::Option<super::Error>,
-        /// Records that workers could receive now, including those that have never been delivered.
+        /// Records that wait only for a worker, including those that have never been delivered. A pause,
+        /// max_in_flight and max_rate do not reduce it.
         #[prost(int64, tag = "4")]
         pub available: i64,
         /// Records that are leased to a worker.
@@ -6137,8 +6159,8 @@ pub mod stats_response {
         /// Records that are waiting for their backoff or their deliver_at_ms time.
         #[prost(int64, tag = "6")]
         pub delayed: i64,
-        /// Records that wait for other records: for an earlier one with the same key, or because of
-        /// max_in_flight or max_in_flight_per_tenant.
+        /// Records that wait for an earlier one with the same key, or because their tenant is at
+        /// max_in_flight_per_tenant.
         #[prost(int64, tag = "7")]
         pub blocked: i64,
         /// Records that have expired or failed and are not yet stored in the dead-letter topic.
@@ -8696,7 +8718,7 @@ pub mod explain_group_response {
         /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
         /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED, CANARY,
         /// UNACKNOWLEDGED, MAX_BACKLOG, ARCHIVING, RESTORING, TENANT_LIMIT, TENANT_FAILING, ISOLATED,
-        /// SCHEDULE_FAILING or FAILING.
+        /// SCHEDULE_FAILING, FAILING or BREAKER_OPEN.
         #[prost(string, tag = "3")]
         pub cause: ::prost::alloc::string::String,
         /// A human-readable description that identifies the member, key hash, transactional ID or

@@ -7,7 +7,9 @@ use crate::grpc::{Api, access, admin, count, size};
 use flotilla_broker::queue::{CreateQueue, PolicyField, QueueChange};
 use flotilla_broker::schedules::ScheduleField;
 use flotilla_broker::{Change, ChangeResult};
-use flotilla_proto::convert::changes::{QUOTA_FIELDS, confirm_from_wire, effect_to_wire, fields_from_wire};
+use flotilla_proto::convert::changes::{
+    QUOTA_FIELDS, confirm_from_wire, count_to_wire, effect_to_wire, fields_from_wire, start_from_wire,
+};
 use flotilla_proto::convert::{self, Invalid};
 use flotilla_proto::v1;
 use flotilla_proto::v1::change_request::{self as request, Change as WireChange};
@@ -28,6 +30,7 @@ impl Service for Api {
         let update = if let Change::UpdateTopic(update) = &change { Some(update.clone()) } else { None };
         let work = async {
             let changed = self.broker.change(&context, change, confirm).await?;
+            let mut existing_records = None;
             let result = match changed.result {
                 ChangeResult::None => None,
                 ChangeResult::Topic(topic) => {
@@ -38,7 +41,10 @@ impl Service for Api {
                     }))
                 }
                 ChangeResult::Trimmed(failed) => Some(WireResult::Trimmed(admin::trimmed_to_wire(failed))),
-                ChangeResult::Queue(group) => Some(WireResult::Queue(queue::groups::group_to_wire(group))),
+                ChangeResult::Queue(group) => {
+                    existing_records = group.existing_records.map(count_to_wire);
+                    Some(WireResult::Queue(queue::groups::group_to_wire(group)))
+                }
                 ChangeResult::DeletedQueue(queue) => {
                     Some(WireResult::DeletedQueue(overview::deleted_to_wire(queue)))
                 }
@@ -53,7 +59,7 @@ impl Service for Api {
                 }
             };
             let effects = changed.effects.into_iter().map(effect_to_wire).collect();
-            Ok::<_, flotilla_broker::admin::Error>(v1::ChangeResponse { effects, result })
+            Ok::<_, flotilla_broker::admin::Error>(v1::ChangeResponse { effects, existing_records, result })
         };
         self.calls.unary("Change", &context, changes, work).await.map(size::fit_response)
     }
@@ -127,6 +133,7 @@ fn queue_change(wire: v1::QueueChange) -> Result<QueueChange, Invalid> {
         policy: queue::wire::policy_from_wire(wire.policy.unwrap_or_default())?,
         fields: fields_from_wire("policy_fields", &wire.policy_fields, &fields)?,
         settings: settings.collect::<Result<_, _>>()?,
+        start: start_from_wire(wire.start)?,
         ..QueueChange::new(group_id(&wire.group_id)?)
     })
 }

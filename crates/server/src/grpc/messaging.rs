@@ -4,7 +4,7 @@ use super::requests::Messages;
 use super::transport::frames;
 use crate::grpc::call::Changes;
 use crate::grpc::groups::wire::{group_id, named};
-use crate::grpc::queue::wire::filter_from_wire;
+use crate::grpc::queue::wire::{filter_from_wire, optional_topic};
 use crate::grpc::{Api, count};
 use flotilla_broker::browse::Record;
 use flotilla_broker::gateway::{Read, ReadLimits, ReadPage, Skipped, Subscribe, Update, with_keepalives};
@@ -13,7 +13,7 @@ use flotilla_proto::convert::{self, Invalid, errors};
 use flotilla_proto::v1;
 use flotilla_proto::v1::messaging_server::Messaging;
 use flotilla_types::error::Describe;
-use flotilla_types::{MemberId, TimestampMs, TopicName};
+use flotilla_types::{GroupId, MemberId, TimestampMs, TopicName};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use std::time::Duration;
@@ -23,15 +23,26 @@ use tonic::{Request, Response, Status, Streaming};
 impl Messaging for Api {
     async fn send(&self, request: Request<v1::SendRequest>) -> Result<Response<v1::SendResponse>, Status> {
         let propagated = Some(flotilla_otlp::propagation::extract(request.metadata().as_ref()).into());
-        let (context, (topic, records)) =
+        let (context, (destination, records)) =
             self.calls.accept("Send", request, |wire| send_from_wire(wire, self.broker.cluster_time()))?;
         let context = flotilla_broker::Context { propagated, ..context };
+        let (queue, topic) = match destination {
+            Destination::Topic(topic) => (None, topic),
+            Destination::Queue(queue, topic) => {
+                let topic = self.broker.queue_topic(&context, &queue, topic).await;
+                (Some(queue), self.calls.checked("Send", &context, topic)?)
+            }
+        };
         let work = async {
-            let sent = self.broker.send_records(&context, &topic, &records).await?;
+            let sent = match &queue {
+                Some(queue) => self.broker.send_jobs(&context, queue, &topic, &records).await?,
+                None => self.broker.send_records(&context, &topic, &records).await?,
+            };
             let warnings = self.broker.send_warnings(&context, &topic, &records).await;
             Ok::<_, flotilla_broker::admin::Error>(v1::SendResponse {
                 results: sent.into_iter().map(sent_to_wire).collect(),
                 warnings,
+                topic: topic.to_string(),
             })
         };
         self.calls.unary("Send", &context, Changes::State, work).await
@@ -83,7 +94,14 @@ impl Messaging for Api {
     }
 }
 
-fn send_from_wire(wire: v1::SendRequest, now: TimestampMs) -> Result<(TopicName, Vec<NewRecord>), Invalid> {
+/// Where records are sent.
+enum Destination {
+    Topic(TopicName),
+    /// Without a topic, the queue's default topic.
+    Queue(GroupId, Option<TopicName>),
+}
+
+fn send_from_wire(wire: v1::SendRequest, now: TimestampMs) -> Result<(Destination, Vec<NewRecord>), Invalid> {
     let after = |ms: i64| now.saturating_add(ms.max(0));
     let record = |wire: v1::NewRecord| {
         Ok(NewRecord {
@@ -99,10 +117,11 @@ fn send_from_wire(wire: v1::SendRequest, now: TimestampMs) -> Result<(TopicName,
             schema_id: wire.schema_id,
         })
     };
-    Ok((
-        convert::topic_name(&wire.topic)?,
-        wire.records.into_iter().map(record).collect::<Result<_, Invalid>>()?,
-    ))
+    let destination = match wire.queue.as_str() {
+        "" => Destination::Topic(convert::topic_name(&wire.topic)?),
+        queue => Destination::Queue(group_id(queue)?, optional_topic(&wire.topic)?),
+    };
+    Ok((destination, wire.records.into_iter().map(record).collect::<Result<_, Invalid>>()?))
 }
 
 fn sent_to_wire(sent: Sent) -> v1::SendResult {

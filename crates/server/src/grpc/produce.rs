@@ -264,6 +264,8 @@ fn request_from_wire(
 ) -> Result<produce::Request, Invalid> {
     let transactional_id = wire.transactional_id.filter(|id| !id.is_empty());
     let transactional_id = transactional_id.map(|id| transactions::id(&id)).transpose()?;
+    let queue =
+        (!wire.queue.is_empty()).then(|| crate::grpc::groups::wire::group_id(&wire.queue)).transpose()?;
     let timeout_ms = count("timeout_ms", wire.timeout_ms)?;
     let expected_offset =
         wire.expected_offset.map(|offset| convert::log::offset_from_wire("expected_offset", offset));
@@ -279,7 +281,8 @@ fn request_from_wire(
         expected_offset: expected_offset.transpose()?,
         transactional_id,
         default_dedup_window: None,
-        has_jobs: wire.jobs,
+        has_jobs: wire.jobs || queue.is_some(),
+        queue,
         has_copies: wire.copies,
         timeout: Duration::from_millis(timeout_ms),
         trace: None,

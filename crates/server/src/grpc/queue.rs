@@ -2,9 +2,11 @@
 
 pub(super) mod groups;
 mod jobs;
+mod names;
 pub(super) mod overview;
 mod receive;
 pub(super) mod schedules;
+mod waits;
 pub(super) mod wire;
 
 use super::transport::frames;
@@ -14,7 +16,7 @@ use crate::grpc::{Api, size};
 use crate::shutdown::Phase;
 use flotilla_broker::queue::{Error, LetterPage, LetterRun, Outcome, Settlement, check_settlement_count};
 use flotilla_broker::schedules::ScheduleChange;
-use flotilla_broker::{Context, admin};
+use flotilla_broker::{Context, Pulled, admin};
 use flotilla_proto::convert::{Invalid, errors};
 use flotilla_proto::v1;
 use flotilla_proto::v1::queue_server::Queue;
@@ -31,6 +33,24 @@ type ProgressStream = BoxStream<'static, Result<v1::DeadLetterProgress, Status>>
 
 #[flotilla_macros::service]
 impl Queue for Api {
+    async fn resolve_queue(
+        &self,
+        request: Request<v1::ResolveQueueRequest>,
+    ) -> Result<Response<v1::ResolveQueueResponse>, Status> {
+        let (context, group) =
+            self.calls.accept("ResolveQueue", request, |of| wire::group_id(&of.group_id))?;
+        let work =
+            async { self.broker.resolve_queue(&context, &group, true).await.map(wire::resolved_to_wire) };
+        self.calls.unary("ResolveQueue", &context, Changes::Nothing, work).await
+    }
+
+    async fn wait_jobs(
+        &self,
+        request: Request<v1::WaitJobsRequest>,
+    ) -> Result<Response<v1::WaitJobsResponse>, Status> {
+        waits::serve(self, request).await
+    }
+
     type ReceiveStream = BoxStream<'static, Result<v1::ReceiveResponse, Status>>;
 
     async fn receive(
@@ -51,8 +71,7 @@ impl Queue for Api {
         let canary = request.get_ref().canary;
         let pull = self.calls.checked("Pull", &context, wire::pull(request.into_inner()))?;
         let work = async {
-            let warnings = self.broker.pull_warnings(&context, &pull).await;
-            let deliveries = self.broker.pull(&context, pull).await?;
+            let Pulled { deliveries, warnings } = self.broker.pull_queue(&context, pull).await?;
             let deliveries = deliveries.into_iter().map(wire::delivery_to_wire).collect();
             Ok::<_, Error>(v1::PullResponse { deliveries, canary, warnings })
         };
@@ -75,7 +94,8 @@ impl Queue for Api {
         &self,
         request: Request<v1::ListDeadLettersRequest>,
     ) -> Result<Response<v1::ListDeadLettersResponse>, Status> {
-        let (context, (group, topic, list)) = self.calls.accept("ListDeadLetters", request, wire::list)?;
+        let (context, (group, topic, list)) =
+            self.accept_with_topic("ListDeadLetters", request, wire::list).await?;
         let work = async {
             let page = self.broker.list_dead_letters(&context, &group, &topic, list).await?;
             let LetterPage { letters, next, total, .. } = page;
@@ -101,7 +121,8 @@ impl Queue for Api {
     ) -> Result<Response<ProgressStream>, Status> {
         const CALL: &str = "ReplayDeadLetters";
         let context = self.calls.stream_context(&request);
-        let replay = self.calls.checked(CALL, &context, wire::replay(request.into_inner()))?;
+        let request = self.with_topic(CALL, &context, request.into_inner()).await?;
+        let replay = self.calls.checked(CALL, &context, wire::replay(request))?;
         let wire::Replay { selection, to, rate, validate_only } = replay;
         let run = self.broker.replay_dead_letters(&context, selection, to, rate, validate_only).await;
         self.tell_progress(CALL, context, run)
@@ -115,7 +136,8 @@ impl Queue for Api {
     ) -> Result<Response<ProgressStream>, Status> {
         const CALL: &str = "PurgeDeadLetters";
         let context = self.calls.stream_context(&request);
-        let purge = self.calls.checked(CALL, &context, wire::purge(request.into_inner()))?;
+        let request = self.with_topic(CALL, &context, request.into_inner()).await?;
+        let purge = self.calls.checked(CALL, &context, wire::purge(request))?;
         let (selection, validate_only) = purge;
         let run = self.broker.purge_dead_letters(&context, selection, validate_only).await;
         self.tell_progress(CALL, context, run)
@@ -133,7 +155,7 @@ impl Queue for Api {
 
     async fn get_job(&self, request: Request<v1::GetJobRequest>) -> Result<Response<v1::Job>, Status> {
         let (context, (group, topic, position)) =
-            self.calls.accept("GetJob", request, |wire| jobs::get(&wire))?;
+            self.accept_with_topic("GetJob", request, |wire| jobs::get(&wire)).await?;
         let work = async {
             self.broker
                 .get_job(&context, &group, &topic, position)
@@ -147,7 +169,7 @@ impl Queue for Api {
         &self,
         request: Request<v1::ListJobsRequest>,
     ) -> Result<Response<v1::ListJobsResponse>, Status> {
-        let (context, (group, topic, list)) = self.calls.accept("ListJobs", request, jobs::list)?;
+        let (context, (group, topic, list)) = self.accept_with_topic("ListJobs", request, jobs::list).await?;
         let work = async {
             let page = self.broker.list_jobs(&context, &group, &topic, &list).await?;
             let jobs = page.jobs.into_iter().map(|job| jobs::to_wire(&topic, job)).collect();
@@ -160,10 +182,12 @@ impl Queue for Api {
         &self,
         request: Request<v1::RetryJobRequest>,
     ) -> Result<Response<v1::RetryJobResponse>, Status> {
-        let (context, (group, topic, position)) = self.calls.accept("RetryJob", request, |wire| {
-            let v1::RetryJobRequest { group_id, topic, partition, offset } = wire;
-            jobs::get(&v1::GetJobRequest { group_id, topic, partition, offset })
-        })?;
+        let (context, (group, topic, position)) = self
+            .accept_with_topic("RetryJob", request, |wire| {
+                let v1::RetryJobRequest { group_id, topic, partition, offset } = wire;
+                jobs::get(&v1::GetJobRequest { group_id, topic, partition, offset })
+            })
+            .await?;
         let work = async {
             let state = self.broker.retry_job(&context, &group, &topic, position).await?;
             Ok::<_, Error>(v1::RetryJobResponse { previous_state: state as i32 })
@@ -201,7 +225,8 @@ impl Queue for Api {
         &self,
         request: Request<v1::RescheduleRequest>,
     ) -> Result<Response<v1::RescheduleResponse>, Status> {
-        let (context, (selection, due)) = self.calls.accept("Reschedule", request, jobs::reschedule)?;
+        let (context, (selection, due)) =
+            self.accept_with_topic("Reschedule", request, jobs::reschedule).await?;
         let work = async {
             self.broker.reschedule_jobs(&context, &selection, due).await.map(jobs::rescheduled_to_wire)
         };
@@ -212,7 +237,7 @@ impl Queue for Api {
         &self,
         request: Request<v1::CancelRequest>,
     ) -> Result<Response<v1::CancelResponse>, Status> {
-        let (context, cancel) = self.calls.accept("Cancel", request, jobs::cancel)?;
+        let (context, cancel) = self.accept_with_topic("Cancel", request, jobs::cancel).await?;
         let work = async { self.broker.cancel_records(&context, &cancel).await.map(jobs::cancelled_to_wire) };
         self.calls.unary("Cancel", &context, Changes::State, work).await
     }

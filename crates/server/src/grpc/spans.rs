@@ -35,7 +35,7 @@ pub(super) fn begin(
 
 /// Calls that wait on purpose, so that how long they took says nothing.
 pub(super) fn is_held(call: &str) -> bool {
-    matches!(call, "Fetch" | "Heartbeat" | "Pull" | "Read")
+    matches!(call, "Fetch" | "Heartbeat" | "Pull" | "Read" | "WaitJobs")
 }
 
 fn service(call: &str) -> &'static str {
@@ -50,7 +50,7 @@ fn service(call: &str) -> &'static str {
         "Receive" | "Pull" | "Settle" | "ListDeadLetters" | "ReplayDeadLetters" | "PurgeDeadLetters"
         | "Stats" | "Cancel" | "CreateSchedule" | "ListSchedules" | "PauseSchedule" | "RunSchedule"
         | "DeleteSchedule" | "GetJob" | "ListJobs" | "Reschedule" | "RetryJob" | "ListQueues"
-        | "DeleteQueue" => "flotilla.v1.Queue",
+        | "DeleteQueue" | "ResolveQueue" | "WaitJobs" => "flotilla.v1.Queue",
         "CreateTopic" | "GetTopic" | "ListTopics" | "UpdateTopic" | "DeleteTopic" | "TrimTopic"
         | "CheckTopicUsage" | "CompactTopic" | "ChangeAcls" | "CreateAcl" | "ListAcls" | "DeleteAcl"
         | "CheckAccess" | "CreateToken" | "ListTokens" | "RotateToken" | "RevokeToken" | "SetQuota"

@@ -54,9 +54,9 @@ impl Broker {
     ) -> (Duration, Result<Forwarded, Rejected>) {
         let throttle_time = self.charge_batch(context, request.body.len());
         if request.has_jobs
-            && let Err(failure) = self.ensure_queue_of_jobs(context, &request).await
+            && let Err(error) = self.check_job_batch(context, &request).await
         {
-            return (throttle_time, Err(failure.into()));
+            return (throttle_time, Err(error.into()));
         }
         (throttle_time, self.gateway.produce(context, request, carried).await)
     }

@@ -12,10 +12,11 @@ use crate::forward::RequestError;
 use crate::queue::{CreateQueue, Error, Policy, QueueChange, QueueGroup, Warning, dead_letter_topic};
 use flotilla_machine::controller::Controller;
 use flotilla_machine::queue::Refusal;
+use flotilla_types::api::QueueStart;
 use flotilla_types::effect::EffectKind;
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{Failure, FeatureLevel, GroupId, Permission, Reason, Resource, TopicName, dead_letter};
+use flotilla_types::{Failure, GroupId, Permission, Reason, Resource, TopicName, dead_letter};
 use std::collections::BTreeMap;
 
 /// The topics of a queue that is deleted.
@@ -69,13 +70,17 @@ impl Broker {
                     planned.warnings.append(&mut warnings);
                     return Ok(planned);
                 }
-                // The topic is new, so it has the retention of its creation.
-                queue.retention = None;
+                // The topic is new, so it has the retention of its creation, and no record precedes the queue.
+                (queue.retention, queue.start) = (None, QueueStart::Oldest);
             }
             // In SQS, the messages of a deleted queue are gone, even if another group has kept its topic.
             let was_deleted = matches!(context.consent, Consent::Protocol)
-                && self.core.topic_state(&name).is_ok_and(|state| state.request == creation_request(&name));
-            queue.start_after = (was_deleted && existed).then(|| self.core.clock.wall());
+                && self.core.topic_state(&name).is_ok_and(|state| {
+                    state.request == creation_request(&name) && !state.groups.contains_key(&queue.group)
+                });
+            if was_deleted && existed {
+                queue.start = QueueStart::End;
+            }
             queue.topics.push(name);
         }
         let mut created = self.change_queue_and_topic(context, &queue, true).await?;
@@ -108,52 +113,6 @@ impl Broker {
 }
 
 impl Broker {
-    /// Creates the group of a topic's name as its first worker would, unless another group receives every record.
-    /// Retention would otherwise delete the jobs. A request that is denied or misrouted is left for the writer to refuse.
-    #[crate::boxed]
-    pub(super) async fn ensure_queue_of_jobs<'a>(
-        &'a self,
-        context: &'a Context,
-        request: &'a crate::produce::Request,
-    ) -> Result<(), Failure> {
-        let (routes, name) = (self.core.routes(), &request.topic);
-        let may = |(permission, resource): (Permission, Resource<'_>)| {
-            self.core.may(context, permission, &resource)
-        };
-        let Ok((route, placed)) = routes.find(name, request.partition, request.topic_id) else {
-            return Ok(());
-        };
-        let shard = self.core.shard(placed.shard);
-        let has_group = || {
-            self.writer.has_queue_group(route, shard.as_deref(), |id, settings| {
-                id.as_str() == name.as_str() || settings.filter.is_none()
-            })
-        };
-        // Below level 18, such a group would prevent the creation of its queue.
-        if has_group() || !may(topic(Permission::Write, name)) || !self.has_level(FeatureLevel::V0_5) {
-            return Ok(());
-        }
-        // A node that forwards the batch may not know a new group yet.
-        self.core.freshen().await.map_err(|error| Failure { outcome_unknown: false, ..error.describe() })?;
-        if has_group() {
-            return Ok(());
-        }
-        match GroupId::new(name.as_str()) {
-            Ok(id) if may(topic(Permission::Read, name)) && may(group(Permission::Read, &id)) => {
-                self.queues.create_implicit(&id, name).await.map_err(|error| Failure {
-                    // The batch was not proposed.
-                    outcome_unknown: false,
-                    ..error.describe()
-                })
-            }
-            _ => {
-                let message =
-                    format!("queue {name} does not exist; create it with `flotilla queue create {name}`");
-                Err(Failure::new(Reason::NotFound, message))
-            }
-        }
-    }
-
     /// Creates the topic of a queue. The request's ID marks it as that queue's, and lets concurrent creations all succeed.
     #[crate::boxed]
     async fn create_queue_topic(

@@ -19,14 +19,26 @@ use std::time::Duration;
 
 #[crate::operations]
 impl Broker {
-    /// Delivers records to a worker as soon as any are available. Returns none while the caller exceeds its fetch quota,
-    /// and charges the delivered bytes to it.
-    #[gate(needs = [group(Permission::Read, &pull.group), topic(Permission::Read, &pull.topic)],
+    /// [`Broker::pull_topics`] for one topic.
+    #[exempt("it calls `pull_topics`")]
+    pub async fn pull(&self, context: &Context, pull: Pull) -> Result<Vec<Delivery>, Error> {
+        self.pull_topics(context, pull, &[]).await
+    }
+
+    /// Delivers records of the pull's topic and of the `others` to a worker as soon as any are available. Returns none while
+    /// the caller exceeds its fetch quota, and charges the delivered bytes to it.
+    #[gate(needs = [group(Permission::Read, &pull.group), topic(Permission::Read, &pull.topic)].into_iter()
+            .chain(others.iter().map(|name| topic(Permission::Read, name))),
         recheck = body, quota = Fetched,
         charge = response.iter().map(|delivery| delivery.record.len()).sum::<usize>())]
-    pub async fn pull(&self, context: &Context, pull: Pull) -> Result<Vec<Delivery>, Error> {
+    pub async fn pull_topics(
+        &self,
+        context: &Context,
+        pull: Pull,
+        others: &[TopicName],
+    ) -> Result<Vec<Delivery>, Error> {
         let id = pull.group.clone();
-        let deliveries = self.queues.pull(context, pull).await?;
+        let deliveries = self.queues.pull_topics(context, &pull, others).await?;
         self.queues.deliver(context, &id, deliveries)
     }
 

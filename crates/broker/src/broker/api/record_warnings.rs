@@ -49,7 +49,8 @@ impl Broker {
     }
 
     /// The warnings about a pull. Call it first, because a pull creates its group.
-    pub async fn pull_warnings(&self, context: &Context, pull: &Pull) -> Vec<String> {
+    #[crate::boxed]
+    pub(crate) async fn pull_warnings(&self, context: &Context, pull: &Pull) -> Vec<String> {
         let Pull { group, topic, .. } = pull;
         let may_read = |(permission, resource)| self.core.may(context, permission, &resource);
         let is_permitted = [needs::group(Permission::Read, group), needs::topic(Permission::Read, topic)]

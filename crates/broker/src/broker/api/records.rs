@@ -55,12 +55,9 @@ impl Broker {
     pub async fn produce(&self, context: &Context, request: produce::Request, permit: Permit) -> Pending {
         let throttle_time = self.charge_batch(context, request.body.len());
         if request.has_jobs
-            && let Err(failure) = self.ensure_queue_of_jobs(context, &request).await
+            && let Err(error) = self.check_job_batch(context, &request).await
         {
-            return self
-                .writer
-                .reject(produce::Error::Queue(Box::new(failure)))
-                .with_throttle_time(throttle_time);
+            return self.writer.reject(error).with_throttle_time(throttle_time);
         }
         self.writer.produce(context, request, permit).await.with_throttle_time(throttle_time)
     }

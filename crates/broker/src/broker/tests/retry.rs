@@ -302,6 +302,7 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<queue::delivery::pull::wait::Wait>(queues).await;
     table.one_node::<queue::admin::stats::GetStats>(queues).await;
     table.one_node::<crate::effects::survey::Survey>(queues).await;
+    table.one_node::<queue::admin::jobs::WatchJobs>(queues).await;
     table.one_node::<queue::manager::recent_pulls::RememberPulls>(queues).await;
     table.one_node::<queue::admin::list::partitions::ListQueues>(queues).await;
     table.one_node::<crate::effects::growth::DedupWindow>(queues).await;

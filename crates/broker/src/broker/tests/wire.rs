@@ -473,8 +473,11 @@ impl Samples {
             crate::effects::survey::Survey { cuts: of(cuts.map(|cut| (1024, cut))) },
             losses,
         );
-        let pulls = queue::manager::recent_pulls::RememberPulls { group: group(), topics: of([7]) };
+        let pulls =
+            queue::manager::recent_pulls::RememberPulls { group: group(), topics: of([7]), is_unused: false };
         self.add("Queue.RememberPulls", pulls, ());
+        let watch = json!({"group": "g", "shard": shard, "offsets": [3, 4], "max_wait": secs(5)});
+        self.add("Queue.WatchJobs", of::<queue::admin::jobs::WatchJobs>(watch), ());
         self.add("Queue.Stats", stats::GetStats { group: group(), shards: vec![shard] }, [summary()]);
         let listed = json!([{"group": "g", "topics": ["orders"], "is_used": true, "lag": 3}]);
         self.add(

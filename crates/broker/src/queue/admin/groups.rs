@@ -3,17 +3,21 @@
 use super::stats::PartitionStats;
 use super::warnings::{Warning, of_divergence, warnings};
 use crate::admin::CreateTopic;
+use crate::consent::Reach;
 use crate::context::Context;
 use crate::forward::RequestError;
 use crate::groups::DeleteOffsets;
 use crate::queue::QueueManager;
 use crate::queue::manager::edit::Edit;
+use crate::queue::manager::implicit::Joiner;
 use crate::queue::manager::registry::Edited;
 use crate::queue::types::error::Error;
 use crate::queue::types::fields::PolicyField;
 use crate::queue::types::names::check_group;
 use flotilla_filter::Filter;
 use flotilla_machine::queue::{Definition, Policy, Refusal, Setting, Settings};
+use flotilla_types::api::QueueStart;
+use flotilla_types::effect::Count;
 use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +36,8 @@ pub struct QueueGroup {
     pub partitions: Vec<PartitionStats>,
     /// Its settings and those of its topics that contradict each other.
     pub warnings: Vec<Warning>,
+    /// In the result of [`Broker::change`](crate::Broker::change), the stored records that it receives from its new topics.
+    pub existing_records: Option<Count>,
 }
 
 impl QueueGroup {
@@ -80,19 +86,19 @@ pub struct QueueChange {
     pub sqs_attributes: Vec<(String, String)>,
     /// The retention of the topic that has the queue's name.
     pub retention: Option<Retention>,
-    /// The time until which the group skips the records of the topics that are new to it.
-    pub start_after: Option<TimestampMs>,
+    /// Where the group starts in the topics that are new to it, or in all if a worker has created it.
+    pub start: QueueStart,
 }
 
 impl QueueChange {
     /// Changes nothing.
     pub fn new(group: GroupId) -> Self {
         let (topics, policy, fields, settings, sqs_attributes, retention) = Default::default();
-        Self { group, topics, policy, fields, settings, sqs_attributes, retention, start_after: None }
+        Self { group, topics, policy, fields, settings, sqs_attributes, retention, start: QueueStart::Oldest }
     }
 
     fn edit(&self, creates: bool) -> Edit {
-        let Self { topics, policy, fields, mut settings, sqs_attributes, start_after, .. } = self.clone();
+        let Self { topics, policy, fields, mut settings, sqs_attributes, start, .. } = self.clone();
         // The filter of a worker that has created the group would skip jobs that the declared queue expects.
         if creates && !settings.iter().any(|setting| matches!(setting, Setting::Filter(_))) {
             settings.push(Setting::Filter(None));
@@ -100,7 +106,7 @@ impl QueueChange {
         Edit {
             initial: creates.then(Definition::default),
             must_be_undeclared: creates,
-            start_after,
+            start,
             topics,
             policy: Some(policy),
             fields: Some(fields),
@@ -159,7 +165,15 @@ impl QueueManager {
         let mut warnings = warnings(&self.core, None, group, &policy, &settings, &topics);
         warnings.extend(of_divergence(group, &partitions));
         let warnings = self.visible_warnings(context, warnings);
-        Ok(Some(QueueGroup { group: group.clone(), policy, settings, topics, partitions, warnings }))
+        Ok(Some(QueueGroup {
+            group: group.clone(),
+            policy,
+            settings,
+            topics,
+            partitions,
+            warnings,
+            existing_records: None,
+        }))
     }
 
     pub(super) fn visible_warnings(&self, context: &Context, mut warnings: Vec<Warning>) -> Vec<Warning> {
@@ -190,8 +204,12 @@ impl QueueManager {
 
     /// Creates a group with the default policy, which a later declaration replaces. Its partitions get it before retention runs.
     pub async fn create_implicit(&self, group: &GroupId, topic: &TopicName) -> Result<(), Error> {
-        let edit =
-            Edit { initial: Some(Definition::default()), topics: vec![topic.clone()], ..Edit::default() };
+        let edit = Edit {
+            initial: Some(Definition::default()),
+            joiner: Some(Joiner::Sender),
+            topics: vec![topic.clone()],
+            ..Edit::default()
+        };
         self.edit_group(&Context::internal(), group, &edit).await?;
         Ok(self.freshen().await?)
     }
@@ -259,10 +277,18 @@ impl QueueManager {
         group: &GroupId,
         edit: &Edit,
     ) -> Result<Option<QueueGroup>, Error> {
-        let Some(Edited { record, .. }) = self.edit_group(context, group, edit).await? else {
+        let Some(Edited { record, start, .. }) = self.edit_group(context, group, edit).await? else {
             return Ok(None);
         };
-        if edit.is_dry_run(context) {
+        let is_dry_run = edit.is_dry_run(context);
+        if !is_dry_run {
+            self.sync_topics(group, record.topics.keys().copied().collect()).await?;
+        }
+        let mut existing_records = None;
+        if context.consent.concerns(Reach::Named) {
+            existing_records = self.count_existing(edit, &record, &start).await;
+        }
+        if is_dry_run {
             let mut topics = self.topics_of(&record);
             topics.extend(edit.planned_topic.iter().map(|topic| topic.name.clone()));
             let Definition { policy, settings, .. } = record.definition;
@@ -270,11 +296,18 @@ impl QueueManager {
             topics.retain(|topic| self.may(context, Permission::Describe, &Resource::topic(topic.as_str())));
             let (group, partitions, warnings) =
                 (group.clone(), Vec::new(), self.visible_warnings(context, warnings));
-            return Ok(Some(QueueGroup { group, policy, settings, topics, partitions, warnings }));
+            return Ok(Some(QueueGroup {
+                group,
+                policy,
+                settings,
+                topics,
+                partitions,
+                warnings,
+                existing_records,
+            }));
         }
-        self.sync_topics(group, record.topics.into_keys().collect()).await?;
         tracing::info!(%group, changes = ?edit.changes, paused_until = edit.paused_until, client = %context.client, "group updated");
-        self.get_queue_group(context, group).await
+        Ok(self.get_queue_group(context, group).await?.map(|found| QueueGroup { existing_records, ..found }))
     }
 
     /// Fails if the group has workers or running jobs.
@@ -302,9 +335,7 @@ impl QueueManager {
         if context.consent.is_dry_run() {
             return Ok(());
         }
-        if is_in_use {
-            self.remember_pulls(group, &topics).await;
-        }
+        self.announce_deletion(group, &topics, !is_in_use).await;
         self.detach(group, topics).await?;
         tracing::info!(%group, client = %context.client, "queue group deleted");
         Ok(())
@@ -327,6 +358,7 @@ impl QueueManager {
             if context.consent.is_dry_run() {
                 return Ok(count as u32);
             }
+            self.announce_deletion(group, &topics, true).await;
             self.detach(group, topics).await?;
             tracing::info!(%group, %topic, client = %context.client, "queue group detached from a topic");
         }

@@ -11,6 +11,7 @@
 //! may settle a record that it reopened. No seek affects pending dead letters.
 
 use super::stats::PartitionStats;
+use crate::consent::Reach;
 use crate::context::Context;
 use crate::forward::{RequestError, Retry, Wire, declare_request};
 use crate::groups::{OffsetCommit, PartitionFailure, Positions, Seek, Seeked};
@@ -42,7 +43,7 @@ impl QueueManager {
     ) -> Result<Option<Seeked>, Error> {
         let Some(partitions) = self.seek_partitions(context, seek).await? else { return Ok(None) };
         let (mut seeked, shards) = self.groups.plan_queue_seek(seek, &positions(partitions)).await?;
-        let effects = self.seek_effects(context, &seek.group, &seeked.moves).await;
+        let effects = self.seek_effects(context, &seek.group, &seeked.moves, Reach::Named).await;
         context.review(effects, seek.validate_only).map_err(Error::remote)?;
         if seek.validate_only {
             return Ok(Some(seeked));

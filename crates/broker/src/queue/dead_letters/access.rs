@@ -26,11 +26,11 @@ impl QueueManager {
         let routes = self.routes();
         let Some((stored_in, ..)) = routes.of_shard(shard) else { return Ok(()) };
         let name = stored_in.name.as_str();
-        let cancels_jobs = access != Access::List && self.owns_dead_letters(&stored_in.name);
+        let owner = self.letter_owner(&stored_in.name).filter(|_| access != Access::List);
         let needs = [
             Some((Permission::Read, Resource::topic(name))),
             (access == Access::Purge).then(|| (Permission::Delete, Resource::topic(name))),
-            cancels_jobs.then(|| (Permission::Alter, Resource::group(name))),
+            owner.as_ref().map(|owner| (Permission::Alter, Resource::group(owner.as_str()))),
         ];
         let needs = needs.into_iter().flatten();
         self.permit(

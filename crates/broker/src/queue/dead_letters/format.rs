@@ -94,6 +94,8 @@ pub struct DeadLetter {
 pub struct Origin {
     /// As in [`DeadLetter`].
     pub topic: TopicName,
+    /// As in [`DeadLetter`].
+    pub group: GroupId,
     /// Its topic's ID, its partition and its offset.
     pub position: (TopicId, PartitionId, Offset),
     /// As in [`DeadLetter`].
@@ -111,6 +113,7 @@ impl Origin {
         let find = |name| std::str::from_utf8(record::find_header(record, name).ok()??).ok();
         Some(Self {
             topic: TopicName::new(find(header::TOPIC)?).ok()?,
+            group: GroupId::new(find(header::GROUP)?).ok()?,
             position: (
                 TopicId::from_wire(find(header::TOPIC_ID)?)?,
                 PartitionId(find(header::PARTITION)?.parse().ok()?),
@@ -236,14 +239,14 @@ pub(crate) fn read(
         std::str::from_utf8(found.1).ok()
     };
     let number = |name: &str| find(name)?.parse::<i64>().ok();
-    let Origin { topic, position, attempts, is_copy } = Origin::of(&original.record)?;
+    let Origin { topic, group, position, attempts, is_copy } = Origin::of(&original.record)?;
     Some(DeadLetter {
         topic,
         topic_id: position.0,
         partition: position.1,
         partitions: find(header::PARTITIONS).and_then(|count| count.parse().ok()),
         offset: position.2,
-        group: GroupId::new(find(header::GROUP)?).ok()?,
+        group,
         cause: find(header::CAUSE).unwrap_or_default().to_owned(),
         reason: find(header::REASON).unwrap_or_default().to_owned(),
         stack: find(header::STACK).unwrap_or_default().to_owned(),

@@ -1,11 +1,13 @@
 //! A change of a queue group, and how it is merged with the stored definition.
 
+use super::implicit::Joiner;
 use crate::admin::CreateTopic;
 use crate::context::Context;
 use crate::queue::types::error::Error;
 use crate::queue::types::fields::PolicyField;
 use flotilla_filter::Filter;
 use flotilla_machine::queue::{Definition, Policy, Refusal, Setting};
+use flotilla_types::api::QueueStart;
 use flotilla_types::sqs::SqsAttributes;
 use flotilla_types::{TimestampMs, TopicName};
 
@@ -13,10 +15,15 @@ use flotilla_types::{TimestampMs, TopicName};
 pub(in crate::queue) struct Edit {
     /// The definition with which a missing group is created. `None` requires the group to exist.
     pub initial: Option<Definition>,
+    /// Set if a client joins the group, instead of an operator changing it.
+    pub joiner: Option<Joiner>,
     /// The filter that the group must have.
     pub expected_filter: Option<Filter>,
-    /// The topics to add, and the time until which the group skips the records of those that are new to it.
+    /// The topics to add.
     pub topics: Vec<TopicName>,
+    /// Where the group starts in the topics that are new to it.
+    pub start: QueueStart,
+    /// Replaces `start` for a share group, with the time until which it skips records.
     pub start_after: Option<TimestampMs>,
     /// A topic that is created before the group. The edit is then only checked.
     pub planned_topic: Option<CreateTopic>,

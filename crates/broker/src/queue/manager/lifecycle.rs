@@ -2,6 +2,7 @@
 
 use super::QueueManager;
 use super::edit::Edit;
+use super::implicit::Joiner;
 use crate::context::Context;
 use crate::queue::partition::{QueuePartition, read_queue};
 use crate::queue::state::Replica;
@@ -47,7 +48,8 @@ impl QueueManager {
             found.end().await;
         }
         let replica = Replica::new(group.clone(), led, Arc::clone(&self.local.maintenance))?;
-        let shared = (&self.local.budget, self.local.results.of(group, place.topic_id));
+        let shared =
+            (&self.local.budget, self.local.results.of(group, place.topic_id), self.local.breakers_of(group));
         let reports = (self.local.counters.of(group, &self.metrics), Arc::clone(&self.local.unsent));
         let queue = QueuePartition::new(replica, place, Arc::clone(&self.log), reports, shared)?;
         self.local.served.lock().entry(shard).or_default().insert(group.clone(), Arc::clone(&queue));
@@ -72,6 +74,7 @@ impl QueueManager {
             Settings::default().with(&[Setting::Filter(filter.map(|filter| filter.as_str().to_owned()))]);
         let edit = Edit {
             initial: (!must_exist).then(|| Definition { settings, ..Definition::default() }),
+            joiner: Some(Joiner::Worker),
             expected_filter: filter.cloned(),
             topics: vec![place.topic.clone()],
             ..Edit::default()

@@ -2,6 +2,7 @@
 
 use super::edit::Edit;
 use super::policy::PolicyDto;
+use super::start::Start;
 use crate::consent::Basis;
 use crate::context::Context;
 use crate::core::Core;
@@ -20,6 +21,7 @@ use crate::queue::types::fields::PolicyField;
 use crate::queue::types::names::{check_group, topic_of};
 use flotilla_machine::controller::{self, Command, GroupRecord};
 use flotilla_machine::queue::{Policy, Refusal, Setting};
+use flotilla_types::api::QueueStart;
 use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, FeatureLevel, GroupId, LogIndex, Permission, Reason, Resource, TimestampMs, TopicId, TopicName,
@@ -30,6 +32,7 @@ use std::sync::Arc;
 pub(in crate::queue) struct Edited {
     pub record: GroupRecord,
     pub is_new: bool,
+    pub start: Start,
 }
 
 declare_request! {
@@ -131,7 +134,7 @@ impl QueueManager {
         if edit.fields.is_none() {
             edit.policy.as_ref().map_or(Ok(()), Policy::check).map_err(Refusal::from)?;
         }
-        let mut attempted = None;
+        let (mut attempted, start_after) = (None::<Edited>, self.start_time(edit)?);
         loop {
             let old = self.current_record(group).await?;
             let (mut record, is_new) = (old.clone(), old.topics.is_empty());
@@ -142,16 +145,18 @@ impl QueueManager {
                 record.definition.settings.implicit = self.has_level(FeatureLevel::V0_5).then_some(true);
             } else if edit.must_be_undeclared && old.definition.settings.implicit.is_none() {
                 // The response to the last attempt may have been lost.
-                if attempted.is_some_and(|attempted: GroupRecord| {
-                    GroupRecord { revision: old.revision, ..attempted } == old
-                }) {
-                    return Ok(Some(Edited { record, is_new: true }));
+                let is_stored =
+                    |of: &Edited| GroupRecord { revision: old.revision, ..of.record.clone() } == old;
+                if let Some(Edited { start, .. }) = attempted.filter(is_stored) {
+                    return Ok(Some(Edited { record, is_new: true, start }));
                 }
                 let failure =
                     Failure::new(Reason::AlreadyExists, format!("queue group {group} already exists"));
                 return Err(Error::remote(failure.with("resource", "queue group")));
             }
-            self.apply_edit(context, group, edit, &mut record)?;
+            self.check_implicit(group, edit, &old)?;
+            self.apply_edit(context, group, (edit, start_after), &mut record)?;
+            let start = self.plan_start(start_after, (&old, &record));
             let [current, new] = [&old, &record].map(|of| of.definition.settings.filter.as_deref());
             flotilla_filter::check_change(current, new).map_err(Error::remote)?;
             let sources = self.check_letter_queue(group, (&old, &record), edit.planned_topic.as_ref())?;
@@ -159,27 +164,33 @@ impl QueueManager {
                 let checked =
                     if old.definition.depends_on_keys() { self.topics_of(&old) } else { BTreeSet::new() };
                 for topic in self.topics_of(&record).difference(&checked) {
-                    self.check_stored_keys(group, topic, None).await.map_err(Error::remote)?;
+                    if edit.start != QueueStart::End || !start.topics.contains(topic) {
+                        self.check_stored_keys(group, topic, None).await.map_err(Error::remote)?;
+                    }
                 }
             }
-            let mut bases = Vec::new();
+            let late = start.after.map(|_| start.topics.clone()).unwrap_or_default();
+            let mut bases = self.check_letter_owner(group, (&old, &record), &late)?;
             if !is_new && edit.declares() {
                 let named = edit.fields.as_deref().unwrap_or_default();
-                bases = self.review_definition(context, group, (&old, &record.definition), named).await?;
+                bases
+                    .extend(self.review_definition(context, group, (&old, &record.definition), named).await?);
+                self.review_start(context, group, &start).await?;
             }
             if edit.is_dry_run(context) {
-                return Ok(Some(Edited { record, is_new }));
+                return Ok(Some(Edited { record, is_new, start }));
             }
             for source in &sources {
                 self.destination(source, group, &record.definition.policy).await?;
             }
-            attempted = Some(record.clone());
+            self.seek_to_start(group, &start, false).await?;
+            attempted = Some(Edited { record: record.clone(), is_new, start });
             if record.detaching.iter().any(|topic| record.topics.contains_key(topic)) {
                 self.finish_detach(group).await?;
                 continue;
             }
             if self.store_record(group, &record, bases).await? {
-                return Ok(Some(Edited { record, is_new }));
+                return Ok(attempted);
             }
         }
     }
@@ -197,7 +208,7 @@ impl QueueManager {
         &self,
         context: &Context,
         group: &GroupId,
-        edit: &Edit,
+        (edit, start_after): (&Edit, Option<TimestampMs>),
         record: &mut GroupRecord,
     ) -> Result<(), Error> {
         let levels = edit.changes.iter().map(Setting::level);
@@ -207,7 +218,7 @@ impl QueueManager {
             if !record.topics.contains_key(&id) {
                 self.check_reserve(group, id, record.topics.is_empty())?;
             }
-            record.topics.entry(id).or_insert(edit.start_after);
+            record.topics.entry(id).or_insert(start_after);
         }
         if edit.planned_topic.is_some() {
             self.check_reserve(group, TopicId(0), record.topics.is_empty())?;

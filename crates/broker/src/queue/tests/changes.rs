@@ -1,7 +1,7 @@
 //! No change deletes or exposes more than it names. `world` has the data that each test starts with.
 
 mod random;
-mod world;
+pub(super) mod world;
 
 use super::*;
 use crate::schedules::ScheduleField;
@@ -231,10 +231,10 @@ async fn concurrent_changes_of_different_fields_all_survive() {
     ];
     assert_eq!(run(&lines).await.into_iter().filter_map(Result::err).count(), 0);
     let broker = cluster.broker(NodeId(1));
-    let queue = broker.find_queue(&context(), &world::topic("mail"), true).await.unwrap().unwrap();
-    let (policy, config) = (&queue.policy, &queue.topic.resolved);
+    let queue = broker.find_queue(&context(), &world::group("mail"), true).await.unwrap().unwrap();
+    let (policy, config) = (&queue.policy, &queue.topics[0].resolved);
     assert_eq!((policy.max_deliveries, policy.max_in_flight, policy.lease_ms), (9, 55, 77_000));
-    assert_eq!((queue.topic.labels.len(), queue.settings.max_rate.is_some()), (3, true));
+    assert_eq!((queue.topics[0].labels.len(), queue.settings.max_rate.is_some()), (3, true));
     assert_eq!([config.retention, config.max_retention_delay], [Some(Duration::from_hours(1)); 2]);
     assert_eq!(summary(&make(broker, "delete-queue mail").await), "queue mail, topic mail 0");
 }

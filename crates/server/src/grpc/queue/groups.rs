@@ -135,6 +135,7 @@ pub(in crate::grpc) fn group_to_wire(group: QueueGroup) -> v1::Group {
         fair_by: selector_to_wire(group.settings.fair_by.as_ref()),
         max_in_flight_per_tenant: group.settings.max_in_flight_per_tenant.unwrap_or(0) as i32,
         queue_settings: group.settings.texts().collect(),
+        implicit: group.settings.implicit.is_some(),
         ..listed_to_wire(ListedQueue::from(&group))
     }
 }

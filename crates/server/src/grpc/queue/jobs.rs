@@ -99,6 +99,7 @@ pub(super) fn to_wire(topic: &TopicName, job: Job) -> v1::Job {
         partition: job.partition.get() as i32,
         offset: job.offset.get() as i64,
         state: job.state as i32,
+        is_final: job.state.is_final(),
         attempts: job.attempts as i32,
         last_error: job.last_error,
         stack: job.stack,

@@ -14,9 +14,9 @@ use flotilla_broker::gateway::WorkerStream;
 use flotilla_broker::memory::requests::Reservation;
 use flotilla_broker::queue::{Error, Event, Policy, Room};
 use flotilla_broker::{Context, forward};
-use flotilla_proto::convert::Invalid;
 use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::convert::queue::{rate_to_wire, selector_to_wire};
+use flotilla_proto::convert::{Invalid, duration_to_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::receive_request::Request;
 use flotilla_proto::v1::receive_response::Response;
@@ -171,6 +171,11 @@ impl Worker {
                 Response::Deliveries(v1::Deliveries { deliveries })
             }
             Event::Lost(delivery_ids) => Response::LeaseLost(v1::LeaseLost { delivery_ids }),
+            Event::Breaker(open) => Response::Breaker(v1::receive_response::Breaker {
+                open: open.is_some(),
+                failures: open.map_or(0, |open| i32::try_from(open.failures).unwrap_or(i32::MAX)),
+                pause: open.map(|open| duration_to_wire(open.pause)),
+            }),
             Event::Cancelled(delivery_ids) => {
                 Response::Cancelled(v1::receive_response::Cancelled { delivery_ids })
             }

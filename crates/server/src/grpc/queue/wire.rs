@@ -9,8 +9,9 @@ use crate::grpc::count;
 use crate::grpc::groups::wire::named;
 use flotilla_broker::queue::{
     DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Probe,
-    Progress, Pull, ReplayTo, Settlement, Side, SideStats, StreamOptions, TenantBreaker,
+    Progress, ReplayTo, Settlement, Side, SideStats, StreamOptions, TenantBreaker,
 };
+use flotilla_broker::{QueuePull, ResolvedQueue};
 use flotilla_filter::Filter;
 use flotilla_proto::convert::log::offset_from_wire;
 use flotilla_proto::convert::queue::rate_from_wire;
@@ -20,15 +21,34 @@ use flotilla_proto::convert::{
 use flotilla_proto::v1;
 use flotilla_proto::v1::replay_dead_letters_request::Mode;
 use flotilla_proto::v1::settle_request;
+use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, MemberId, Offset, Rate, TopicName};
 use prost::Message;
 use std::time::Duration;
 
-pub fn pull(wire: v1::PullRequest) -> Result<Pull, Invalid> {
+/// An empty name stands for none.
+pub fn optional_topic(name: &str) -> Result<Option<TopicName>, Invalid> {
+    (!name.is_empty()).then(|| convert::topic_name(name)).transpose()
+}
+
+pub fn resolved_to_wire(resolved: ResolvedQueue) -> v1::ResolveQueueResponse {
+    v1::ResolveQueueResponse {
+        exists: resolved.exists,
+        topics: resolved.topics.into_iter().map(String::from).collect(),
+        default_topic_error: resolved
+            .default_topic
+            .as_ref()
+            .err()
+            .map(|error| errors::to_wire(&error.describe())),
+        default_topic: resolved.default_topic.map(String::from).unwrap_or_default(),
+    }
+}
+
+pub fn pull(wire: v1::PullRequest) -> Result<QueuePull, Invalid> {
     let lease = wire.lease_duration.map(|lease| duration_from_wire("lease_duration", lease));
-    Ok(Pull {
+    Ok(QueuePull {
         group: group_id(&wire.group_id)?,
-        topic: convert::topic_name(&wire.topic)?,
+        topic: optional_topic(&wire.topic)?,
         max_records: count("max_records", wire.max_records)?,
         max_wait: Duration::from_millis(count("max_wait_ms", wire.max_wait_ms)?),
         lease: lease.transpose()?,
@@ -75,6 +95,7 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
             sequence: wire.sequence,
             credit_limits: wire.credit_limits,
             report_cancelled: wire.report_cancelled,
+            report_breaker: wire.report_breaker,
         },
     })
 }
@@ -244,8 +265,7 @@ pub fn progress_to_wire(progress: Progress, run: &LetterRun) -> v1::DeadLetterPr
 }
 
 pub fn stats(wire: &v1::StatsRequest) -> Result<(GroupId, Option<TopicName>), Invalid> {
-    let topic = (!wire.topic.is_empty()).then(|| convert::topic_name(&wire.topic));
-    Ok((group_id(&wire.group_id)?, topic.transpose()?))
+    Ok((group_id(&wire.group_id)?, optional_topic(&wire.topic)?))
 }
 
 fn side_to_wire(side: SideStats) -> v1::stats_response::SideStats {

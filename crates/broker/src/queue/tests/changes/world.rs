@@ -11,6 +11,7 @@ use crate::testing::{administrator, create, offset_commit};
 use crate::{Broker, Change, Context};
 use flotilla_testkit::until;
 use flotilla_types::access::{Acl, AclChanges, Effect as AclEffect};
+use flotilla_types::api::QueueStart;
 use flotilla_types::effect::{Confirm, Count, Effect, EffectKind};
 use flotilla_types::topic::{SETTINGS, TopicSettings};
 use flotilla_types::{
@@ -57,6 +58,7 @@ fn queue_change(name: &str, options: &[&str]) -> QueueChange {
         change.fields.extend(PolicyField::parse(key));
         match key {
             "topic" => change.topics.push(topic(value)),
+            "start" => change.start = QueueStart::parse(value, 0).unwrap(),
             "order" => change.policy.order_by_key = value == "key",
             "max_deliveries" => change.policy.max_deliveries = value.parse().unwrap(),
             "max_in_flight" => change.policy.max_in_flight = value.parse().unwrap(),
