@@ -191,7 +191,7 @@ fn call(method: &str, message: Vec<u8>) -> Vec<u8> {
 
 fn messaging_calls() -> Vec<u8> {
     let record = v1::NewRecord { message_id: Some("one".into()), partition: Some(0), ..Default::default() };
-    let send = v1::SendRequest { topic: "fuzzed".into(), records: vec![record] };
+    let send = v1::SendRequest { topic: "fuzzed".into(), records: vec![record], queue: String::new() };
     let read =
         v1::ReadRequest { topic: "fuzzed".into(), max_records: 2, max_wait_ms: 10, ..Default::default() };
     let open =
