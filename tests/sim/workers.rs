@@ -181,7 +181,10 @@ impl Worker {
                 self.caller.cluster.trace.sometimes("a worker was told of lost records", lost.len() as u64);
                 self.let_go(&lost);
             }
-            Some(Event::Cancelled(_) | Event::Empty | Event::Group { .. } | Event::Idle(_)) | None => {}
+            Some(
+                Event::Cancelled(_) | Event::Breaker(_) | Event::Empty | Event::Group { .. } | Event::Idle(_),
+            )
+            | None => {}
         }
     }
 

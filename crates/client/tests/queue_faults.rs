@@ -1,16 +1,14 @@
-//! What a queue consumer promises while workers die, leaders move, leases end, answers are lost and handlers keep failing.
+//! What a queue consumer promises while workers die, leaders move, leases end and responses are lost.
 
 use crate::mock::queue::QueueFault;
 use crate::mock::{Mock, TOPIC};
 use crate::queue::{connect, fill, next, number};
+use flotilla_client::queue::Notice;
 use flotilla_client::queue::admin::QueuePolicy;
-use flotilla_client::queue::{BreakerOptions, BreakerState, HandlerError, LeasedRecord, Notice};
 use flotilla_client::types::{Offset, Reason, TopicName};
 use flotilla_proto::v1::settle_request::Outcome;
 use flotilla_proto::v1::{ErrorAction, ErrorReason};
 use flotilla_testkit::eventually;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// Records that are ready come within this, many times over.
@@ -137,59 +135,6 @@ async fn what_a_closing_worker_gives_back_does_not_come_to_it_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn while_handlers_rest_no_record_comes_again_and_again() {
-    let mock = Mock::start(1, 1);
-    let client = connect(&mock).await;
-    fill(&mock, &client, 0..3).await;
-    let pause = Duration::from_secs(3_600);
-    let breaker = BreakerOptions { failures: 3, pause, pause_max: pause };
-    let mut worker =
-        client.queue("billing").topics([TOPIC]).concurrency(300).breaker(breaker).start().unwrap();
-    let handle = worker.handle();
-    let running = tokio::spawn(async move {
-        worker.run(|_| async { Err(HandlerError::retry("the bank does not answer")) }).await
-    });
-    eventually("the breaker opens", || handle.breaker() == BreakerState::Open).await;
-    tokio::time::sleep(TIME_TO_COME).await;
-    let mut released = mock.with_queue(|q| q.with(Outcome::Release));
-    let count = released.len();
-    released.sort_unstable();
-    released.dedup();
-    assert_eq!(released.len(), count, "each at most once");
-    running.abort();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handlers_that_keep_failing_get_a_rest_and_go_on_once_they_work() {
-    let mock = Mock::start(1, 1);
-    mock.with_queue(|q| q.max_deliveries = i32::MAX);
-    let client = connect(&mock).await;
-    fill(&mock, &client, 0..20).await;
-    let pause = Duration::from_millis(50);
-    let breaker = BreakerOptions { failures: 3, pause, pause_max: 4 * pause };
-    let mut worker = client.queue("billing").topics([TOPIC]).concurrency(2).breaker(breaker).start().unwrap();
-    let handle = worker.handle();
-    let (is_down, calls) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
-    let running = tokio::spawn({
-        let (is_down, calls) = (Arc::clone(&is_down), Arc::clone(&calls));
-        let handler = move |_: LeasedRecord| {
-            calls.fetch_add(1, Ordering::SeqCst);
-            let is_down = is_down.load(Ordering::SeqCst);
-            async move { if is_down { Err(HandlerError::retry("the bank does not answer")) } else { Ok(()) } }
-        };
-        async move { worker.run(handler).await }
-    });
-    eventually("the breaker opens", || handle.breaker() == BreakerState::Open).await;
-    let before = calls.load(Ordering::SeqCst);
-    assert!(before >= 3, "{before}");
-    eventually("one more is tried", || calls.load(Ordering::SeqCst) > before).await;
-    is_down.store(false, Ordering::SeqCst);
-    eventually("all records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == 20).await;
-    eventually("the breaker is closed", || handle.breaker() == BreakerState::Closed).await;
-    running.abort();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_reports_that_it_creates_its_group_and_fails_once_that_is_deleted() {
     let created = Notice::GroupCreated { topic: TopicName::new(TOPIC).unwrap() };
     // The group's max_deliveries, and the notices at the start.
@@ -214,33 +159,5 @@ async fn a_worker_reports_that_it_creates_its_group_and_fails_once_that_is_delet
         fill(&mock, &client, 1..2).await;
         assert_eq!(worker.receive().await.unwrap_err().reason(), Some(Reason::NotFound));
         assert!(mock.with_queue(|q| q.group("billing").is_none()));
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_records_do_not_stop_good_ones_and_the_pause_is_reported() {
-    const GOOD: usize = 5;
-    for (partitions, concurrency, bad) in [(1, 1, 3), (1, 1, 6), (3, 4, 6)] {
-        let mock = Mock::start(1, partitions);
-        // Bad records are ready again at once and never become dead letters, so they are always the oldest.
-        mock.with_queue(|q| (q.max_deliveries, q.backoff) = (i32::MAX, Duration::ZERO));
-        let client = connect(&mock).await;
-        fill(&mock, &client, 0..bad).await;
-        let pause = Duration::from_millis(10);
-        let breaker = BreakerOptions { failures: 3, pause, pause_max: 8 * pause };
-        let builder = client.queue("billing").topics([TOPIC]).concurrency(concurrency);
-        let mut worker = builder.breaker(breaker).start().unwrap();
-        let handle = worker.handle();
-        let handler = move |record: LeasedRecord| {
-            let is_bad = number(&record) < bad;
-            async move { if is_bad { Err(HandlerError::retry("bad")) } else { Ok(()) } }
-        };
-        let running = tokio::spawn(async move { worker.run(handler).await });
-        let is_pause = |notice: &Notice| matches!(notice, Notice::Paused { reason, .. } if reason == "bad");
-        eventually("the pause is reported", || handle.take_notices().iter().any(is_pause)).await;
-        fill(&mock, &client, bad..bad + GOOD as u32).await;
-        eventually("good records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == GOOD).await;
-        eventually("the end is reported", || handle.take_notices().contains(&Notice::Resumed)).await;
-        running.abort();
     }
 }

@@ -60,7 +60,9 @@ pub mod cause {
     pub const RESTORING: &str = "RESTORING";
     /// Every tenant that has available records has reached its limit of leased records.
     pub const TENANT_LIMIT: &str = "TENANT_LIMIT";
-    /// Workers have paused tenants whose jobs keep failing.
+    /// A circuit breaker lets only probes through, because the attempts keep failing.
+    pub const BREAKER_OPEN: &str = "BREAKER_OPEN";
+    /// Circuit breakers have paused tenants whose jobs keep failing.
     pub const TENANT_FAILING: &str = "TENANT_FAILING";
     /// The latest attempts of a queue group have all failed.
     pub const FAILING: &str = "FAILING";

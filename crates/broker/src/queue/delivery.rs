@@ -2,6 +2,7 @@
 //! then commits the leases.
 
 mod ahead;
+mod breakers;
 mod canary;
 pub(crate) mod cancelled;
 pub(crate) mod fairness;
@@ -20,7 +21,7 @@ mod transactional;
 use super::QueueManager;
 use super::partition::QueuePartition;
 use super::state::decisions::dead;
-use super::table::{Acquire, Assignment, PROBE_WINDOW};
+use super::table::{Acquire, Assignment, Gate, Holder, NO_STREAM};
 use super::types::batch::{DecodedBatch, LogRecord};
 use super::types::error::Error;
 use super::types::request::{Delivery, Side, StreamOptions};
@@ -70,7 +71,7 @@ impl QueueManager {
         queue: &Arc<QueuePartition>,
         request: &AcquireRequest,
     ) -> Result<Offer, Error> {
-        let Acquire { holder, records, options: StreamOptions { side, probe, .. }, .. } = request.acquire;
+        let Acquire { holder, records, options: StreamOptions { side, .. }, .. } = request.acquire;
         if request.stream.is_some_and(|number| !queue.table().is_latest(holder, number)) {
             return Err(Error::Replaced);
         }
@@ -78,7 +79,7 @@ impl QueueManager {
             return Ok(Offer::new(queue, &[], (0, 0)));
         }
         queue.await_dead_letters(records).await?;
-        let version = queue.fill((side, if probe.is_some() { PROBE_WINDOW } else { records })).await?;
+        let version = queue.fill((side, queue.wanted(holder, side, records))).await?;
         let acquire =
             Acquire { records: self.permitted(queue, &request.acquire).await, ..request.acquire.clone() };
         let (now, lease) = (queue.now(), request.lease.unwrap_or_else(|| queue.lock().lease_duration()));
@@ -101,30 +102,38 @@ impl QueueManager {
         Ok(offer)
     }
 
-    /// Whether a worker would get a record now. With `ignores_rate`, it may have to wait for a permit.
+    /// Whether a pull would get a record now. With `ignores_limits`, it may have to wait for a permit or a circuit breaker.
     pub(super) async fn has_records(
         &self,
-        queue: &QueuePartition,
+        queue: &Arc<QueuePartition>,
         side: Side,
-        ignores_rate: bool,
+        ignores_limits: bool,
     ) -> Result<bool, Error> {
         let check = async {
             let is_admitted = queue.lock().admit_poll(side);
-            if !(is_admitted || (ignores_rate && queue.lock().paused_until().is_none()))
+            if !(is_admitted || (ignores_limits && queue.lock().paused_until().is_none()))
                 || queue.is_read_only()
             {
                 return Ok(false);
             }
-            let version = queue.fill((side, 1)).await?;
+            let version = queue.fill((side, queue.wanted(NO_STREAM, side, 1))).await?;
             let mut state = queue.lock();
             state.note_empty(version);
-            Ok(state.table.has_ready(side, state.now))
+            let gate =
+                if ignores_limits { Gate::default() } else { state.table.gate(NO_STREAM, side, state.now) };
+            Ok(state.table.has_ready(&gate, side, state.now))
         };
         queue.with_delivery_lock(check.boxed()).await
     }
 }
 
 impl QueuePartition {
+    /// The number of ready records that a worker's request needs. A probe is chosen among many.
+    fn wanted(&self, holder: Holder, side: Side, records: usize) -> usize {
+        let (now, table) = (self.now(), self.table());
+        if table.gate(holder, side, now).is_probing() { table.page() } else { records }
+    }
+
     /// Waits until all leased records and `wanted` more could become dead letters, so that workers that reject records
     /// slow down to the rate at which these are stored. An unavailable dead-letter topic does not stop the delivery.
     async fn await_dead_letters(&self, wanted: usize) -> Result<(), Error> {

@@ -10,7 +10,7 @@ use super::log::LogReader;
 use super::state::budget::Budget;
 use super::state::results::SharedResults;
 use super::state::{Replica, State};
-use super::table::Table;
+use super::table::{Breakers, Table};
 use super::types::error::Error;
 use super::types::request::ReleaseUnsent;
 use crate::core::Core;
@@ -77,11 +77,11 @@ impl QueuePartition {
         place: TopicPartition,
         log: Arc<LogReader>,
         (counters, unsent): (GroupCounters, Arc<Mutex<Vec<ReleaseUnsent>>>),
-        (budget, results): (&Arc<Budget>, SharedResults),
+        (budget, results, breakers): (&Arc<Budget>, SharedResults, Arc<Breakers>),
     ) -> Result<Arc<Self>, Error> {
         let (replica, core) = (Arc::new(replica), Arc::clone(&log.core));
         let (share, random) = (budget.join(&core.config.queues), Arc::clone(&core.random));
-        let state = Mutex::new(State::new(Arc::clone(&replica), share, random, results)?);
+        let state = Mutex::new(State::new(Arc::clone(&replica), share, random, (results, breakers))?);
         let (delivery_lock, lines, is_over) = Default::default();
         let queue =
             Self { replica, place, core, log, counters, unsent, state, delivery_lock, lines, is_over };

@@ -23,6 +23,7 @@ pub(crate) use size::partitions_max;
 
 use super::QueueManager;
 use super::manager::edit::Edit;
+use super::manager::implicit::Joiner;
 use super::manager::routing::CONCURRENCY;
 use super::types::error::Error;
 use super::types::names::check_group;
@@ -117,7 +118,8 @@ impl ShareGroups {
         let is_native = !record.topics.is_empty() && !configs::is_from_kafka(&record.definition.settings);
         let start_after =
             since.map(|since| configs::start_after(&stored, since, is_native)).transpose()?.flatten();
-        let edit = Edit { initial: Some(initial), topics, start_after, ..Edit::default() };
+        let joiner = since.map(|_| Joiner::Worker);
+        let edit = Edit { initial: Some(initial), joiner, topics, start_after, ..Edit::default() };
         let edited = queues.edit_group(context, group, &edit).await?;
         let topics = edited.into_iter().flat_map(|edited| edited.record.topics.into_keys()).collect();
         // A partition without a leader gets the same start later.

@@ -32,7 +32,7 @@ pub(super) mod results;
 pub(super) use replica::{MAINTENANCE_INTERVAL, Version};
 pub(crate) use replica::{Replica, read_queue};
 
-use super::table::Table;
+use super::table::{Breakers, Table};
 use super::types::error::Error;
 use super::types::request::Side;
 use budget::{Limits, Share};
@@ -87,12 +87,13 @@ impl State {
         replica: Arc<Replica>,
         mut share: Share,
         random: Arc<dyn Random>,
-        results: results::SharedResults,
+        (results, breakers): (results::SharedResults, Arc<Breakers>),
     ) -> Result<Self, Error> {
         let (table, attempts) = replica.read_state(|queue| {
             let table = Table::new(queue.policy().clone(), queue.start());
             (table.with_settings(queue.settings().clone()), queue.attempts().clone())
         })?;
+        let table = table.with_breakers(breakers, replica.id().get().into());
         Ok(Self {
             replica,
             random,
@@ -154,6 +155,10 @@ impl State {
             self.read(|queue| (queue.policy().clone(), queue.settings().clone(), queue.start()))?;
         if settings.canary.is_none() {
             self.sides = Default::default();
+        }
+        if settings != *self.table.settings() {
+            // Other breakers may apply now.
+            self.table.breakers().reset();
         }
         self.table = self.table.with_policy(policy, start).with_settings(settings);
         self.backlog.reset();

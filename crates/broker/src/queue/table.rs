@@ -5,11 +5,13 @@
 //!    delayed, or blocked by an earlier record of its key.
 //! 2. Those that would wait for long leave again, to be parked (`window`), or do not enter yet (`deferred`).
 //! 3. Ready records are leased to workers ([`Table::pick`]), in log order or by priority and tenant (`order`).
+//!    While attempts keep failing, circuit breakers withhold them (`gate`).
 //! 4. The replicated outcome of a delivery is applied with [`Table::settled`] or [`Table::returned`].
 
 mod breakers;
 mod deferred;
 mod deferring;
+mod gate;
 mod isolation;
 mod keys;
 mod leases;
@@ -19,16 +21,19 @@ mod pick;
 mod ranking;
 mod sources;
 mod split;
-mod tenants;
 mod unique;
 mod window;
+mod withheld;
 
+pub(super) use breakers::Breakers;
 pub(super) use deferred::Part;
+pub(super) use gate::Gate;
 pub(super) use lines::FirstParked;
-pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
+pub(super) use pick::{Acquire, Assignment};
 pub(super) use ranking::Class;
 pub(super) use sources::{LineRead, Query, Source};
 pub(super) use window::{Admission, Outgoing};
+pub(super) use withheld::Withheld;
 
 use super::types::request::{PRIORITY_MAX, Side, StreamOptions};
 use flotilla_machine::queue::parked::Fields;
@@ -37,8 +42,9 @@ use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use lines::Lines;
 use split::{Lane, Split};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
+use std::sync::Arc;
 
 /// Identifies a lease holder: the hash of a worker's member id, or a random number.
 pub(super) type Holder = u64;
@@ -111,7 +117,6 @@ struct Stream {
     options: StreamOptions,
     /// When it last requested records, if the group has priorities.
     polled_at: TimestampMs,
-    breakers: breakers::Breakers,
     /// Expired leases that have not been reported to the worker yet.
     lost: Vec<(Offset, LogIndex)>,
     /// The same for the leases of cancelled jobs.
@@ -168,10 +173,12 @@ pub(super) struct Table {
     /// The leased record of each key.
     out: BTreeMap<u64, Offset>,
     streams: BTreeMap<Holder, Stream>,
-    /// The breakers of the last streams that were closed, because a worker reopens its stream to withdraw credit.
-    closed_breakers: VecDeque<(Holder, breakers::Breakers)>,
-    /// Fresh records that were delivered as probes.
+    /// The group's circuit breakers, and the number that identifies this partition to them.
+    breakers: Arc<Breakers>,
+    partition: u64,
+    /// The number of probes that were delivered, and those that are still leased.
     probes: usize,
+    running_probes: BTreeSet<Offset>,
     /// How often workers have released each unsettled record.
     releases: BTreeMap<Offset, u32>,
     /// The records to park.
@@ -227,7 +234,8 @@ impl Table {
 
     /// A new table with another policy. Workers keep their leases, and all other records are rescanned.
     pub fn with_policy(&mut self, policy: Policy, start: Offset) -> Self {
-        let mut table = Self::new(policy, start);
+        let mut table = Self::new(policy, start).with_breakers(Arc::clone(&self.breakers), self.partition);
+        table.running_probes = std::mem::take(&mut self.running_probes);
         table.set_window(self.window);
         table.releases = std::mem::take(&mut self.releases);
         table.streams = std::mem::take(&mut self.streams);
@@ -396,6 +404,9 @@ impl Table {
             State::Leased(lease) => {
                 self.leases.remove(&(lease.until, offset));
                 self.held_alone.remove(&(lease.holder, offset));
+                if !matches!(state, State::Leased(_)) && self.running_probes.remove(&offset) {
+                    self.breakers.end_probe(self.job(offset));
+                }
                 if let Some(held) = self.held.get_mut(&lease.holder) {
                     held.remove(&offset);
                     if held.is_empty() {

@@ -150,6 +150,15 @@ pub struct CanaryLabels {
     pub outcome: &'static str,
 }
 
+/// Labels of the circuit breakers of a queue group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct BreakerLabels {
+    /// The group's name.
+    pub group: String,
+    /// `queue`, `canary`, `worker` or `tenant`.
+    pub scope: &'static str,
+}
+
 /// Labels of the depth of a queue group in a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct QueueDepthLabels {
@@ -426,8 +435,14 @@ flotilla_types::metrics! {
     queue_memory_bytes: Gauge =
         register("flotilla_queue_memory_bytes", "Estimated memory of the waiting and leased jobs in partitions led by this node. They may use half of `broker.queues.memory_bytes`");
     queue_waiting: Gauge = register("flotilla_queue_waiting", "Workers waiting for a record in `Pull`");
+    queue_breakers_open: Newest<BreakerLabels, Gauge> =
+        register("flotilla_queue_breakers_open", "Open circuit breakers of a queue group on this node; absent while there is none. Scopes: `queue`, `canary`, `worker`, `tenant`");
     queue_depth: Newest<QueueDepthLabels, Gauge> =
         register("flotilla_queue_depth_records", "Unsettled records of a queue group, by state, in partitions led by this node. States: `available`, `acquired`, `delayed`, `blocked`, `archiving`, `in_transaction`");
+    queue_runnable: Newest<GroupLabel, Gauge> =
+        register("flotilla_queue_runnable_records", "Jobs of a queue group that are running, or would be with enough workers, in partitions led by this node. It respects per-key order, `max_in_flight`, the limit per tenant and a pause");
+    queue_failing: Newest<GroupLabel, Gauge> =
+        register("flotilla_queue_failing", "1 if a queue group is `FAILING` according to the partitions led by this node, and otherwise 0");
     queue_oldest_age_seconds: Newest<GroupPartitionLabels, Fraction> =
         register_with_unit("flotilla_queue_oldest_age", "Longest time for which an unsettled record of a queue group has been due, including records that wait for a transaction, in partitions led by this node", Unit::Seconds);
 }

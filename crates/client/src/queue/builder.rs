@@ -16,16 +16,19 @@ use std::time::Duration;
 pub struct QueueBuilder {
     client: Arc<Inner>,
     group: String,
-    topics: Vec<String>,
+    /// `None` if they follow from the name.
+    topics: Option<Vec<String>>,
     options: QueueOptions,
     handler_timeout: Option<Duration>,
     view: GroupView,
 }
 
 impl QueueBuilder {
-    /// Sets the topics to consume. Default: the topic with the group's name.
+    /// Sets the topics to consume. By default, the worker consumes the topics of its queue, including those that are
+    /// added later, or else the topic of that name. If neither exists, it reports [`Notice::QueueMissing`](super::Notice)
+    /// and waits.
     pub fn topics<T: Into<String>>(mut self, topics: impl IntoIterator<Item = T>) -> Self {
-        self.topics = topics.into_iter().map(Into::into).collect();
+        self.topics = Some(topics.into_iter().map(Into::into).collect());
         self
     }
 
@@ -114,15 +117,15 @@ impl QueueBuilder {
     /// Must be called inside a tokio runtime.
     pub fn start(self) -> Result<QueueConsumer> {
         name::check_id(&self.group).map_err(|error| Error::invalid(format!("group id: {error}")))?;
-        let mut topics = Vec::with_capacity(self.topics.len());
-        for topic in &self.topics {
+        let mut topics = Vec::new();
+        for topic in self.topics.iter().flatten() {
             let topic = TopicName::new(topic).map_err(|error| Error::invalid(format!("topic: {error}")))?;
             // Two streams to one partition would be two workers that take each other for one.
             if !topics.contains(&topic) {
                 topics.push(topic);
             }
         }
-        if topics.is_empty() {
+        if topics.is_empty() && self.topics.is_some() {
             return Err(Error::invalid("no topics were given"));
         }
         let range = QueueOptions::HANDLER_TIMEOUT;
@@ -163,7 +166,7 @@ impl crate::Client {
         let group = group.into();
         QueueBuilder {
             client: self.inner(),
-            topics: vec![group.clone()],
+            topics: None,
             group,
             options: QueueOptions::default(),
             handler_timeout: None,

@@ -4,8 +4,8 @@ use super::config::QueueOptions;
 use super::group::GroupView;
 use super::handle::QueueHandle;
 use super::record::LeasedRecord;
-use super::shared::{Mode, Shared};
-use super::topic;
+use super::shared::Shared;
+use super::{named, topic};
 use crate::client::Inner;
 use crate::error::{Error, Result};
 use crate::task::Owned;
@@ -58,6 +58,7 @@ impl QueueConsumer {
             shared.set_idle(&(topic.clone(), PartitionId(0)), false);
         }
         let mut tasks = vec![Owned::spawn(keep(Arc::clone(&shared)))];
+        tasks.extend(topics.is_empty().then(|| Owned::spawn(named::run(Arc::clone(&shared)))));
         tasks.extend(topics.into_iter().map(|topic| Owned::spawn(topic::run(Arc::clone(&shared), topic))));
         Self { handle: QueueHandle { shared }, handler_timeout, tasks }
     }
@@ -97,7 +98,7 @@ impl QueueConsumer {
         let mut versions = shared.watch();
         loop {
             versions.borrow_and_update();
-            let begun = shared.begin(most, Mode::Manual)?;
+            let begun = shared.begin(most)?;
             if !begun.is_empty() {
                 return Ok(begun.into_iter().map(|begun| LeasedRecord::new(begun, shared)).collect());
             }

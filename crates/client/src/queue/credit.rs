@@ -36,8 +36,10 @@ struct Stream {
 pub(crate) struct Credit {
     concurrency: usize,
     prefetch: usize,
-    /// The number of slots that the circuit breaker allows.
+    /// The number of slots, if the application's calls determine it.
     limit: Option<usize>,
+    /// The handlers keep failing, so nothing is prefetched.
+    pub(crate) is_failing: bool,
     /// Jobs have waited too long here. None are requested until the application finds none.
     is_behind: bool,
     /// All slots are busy, and no job has started within the lookahead.
@@ -59,6 +61,7 @@ impl Credit {
             concurrency,
             prefetch,
             limit: None,
+            is_failing: false,
             is_behind: false,
             is_stuck: false,
             started_at: Monotonic::default(),
@@ -77,7 +80,7 @@ impl Credit {
 
     /// The number of jobs that are expected to start within the lookahead.
     fn turns(&self) -> usize {
-        let average = self.average.filter(|_| self.limit.is_none() && !self.is_stuck);
+        let average = self.average.filter(|_| self.limit.is_none() && !self.is_stuck && !self.is_failing);
         average.map_or(0, |average| {
             let turns = LOOKAHEAD.as_nanos() * self.concurrency as u128 / average.as_nanos().max(1);
             usize::try_from(turns).unwrap_or(usize::MAX)
@@ -93,9 +96,9 @@ impl Credit {
         self.is_behind || (jobs >= self.places() && self.turns() == 0)
     }
 
-    /// Sets the number of slots; `None` restores the configured one.
-    pub(crate) fn limit(&mut self, limit: Option<usize>) {
-        self.limit = limit;
+    /// Replaces the configured number of slots.
+    pub(crate) fn limit(&mut self, slots: usize) {
+        self.limit = Some(slots);
     }
 
     /// The application does not take the jobs that are waiting.
@@ -305,11 +308,11 @@ mod tests {
         credit.fall_behind();
         assert!(credit.grant(0).is_empty());
         credit.catch_up();
-        credit.limit(Some(0));
+        credit.limit(0);
         assert!(credit.grant(0).is_empty() && credit.places() == 0);
-        credit.limit(Some(1));
+        credit.limit(1);
         assert_eq!((counts(credit.grant(0)), credit.places()), (vec![1], 1));
-        credit.limit(None);
+        credit.limit(4);
         assert_eq!(counts(credit.grant(0)), [3]);
     }
 

@@ -38,10 +38,6 @@ impl GroupView {
         self.requested_filter = Some(filter_to_wire(filter));
     }
 
-    pub(crate) fn has_tenants(&self) -> bool {
-        self.settings.as_ref().is_some_and(|settings| settings.fair_by.is_some())
-    }
-
     /// Whether a leader has reported the group. A stream that created it again would repeat all finished jobs.
     pub(crate) fn must_exist(&self) -> bool {
         self.settings.is_some()

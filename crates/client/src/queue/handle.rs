@@ -49,11 +49,18 @@ impl QueueHandle {
         let _ = self.shared.observer.set(Observer(Box::new(observe)));
     }
 
-    /// Waits until the group exists in all of the worker's topics, or fails with the first error of one.
+    /// Waits until the group exists in all of the worker's topics, or fails with the first error of one. Fails with
+    /// `NOT_FOUND` while the worker waits for the creation of its queue.
     pub async fn opened(&self) -> Result<()> {
-        let is_open = |inside: &Inside| inside.group.opened.len() == self.shared.topics.len();
-        self.shared.until(|inside| is_open(inside) || !inside.errors.is_empty()).await;
-        self.shared.look(|inside| inside.errors.front().cloned()).map_or(Ok(()), Err)
+        let is_open = |inside: &Inside| {
+            let names = &inside.topics.names;
+            !names.is_empty() && names.iter().all(|topic| inside.group.opened.contains(topic))
+        };
+        let error = |inside: &Inside| {
+            inside.errors.front().or(inside.topics.missing.as_ref().filter(|_| !is_open(inside))).cloned()
+        };
+        self.shared.until(|inside| is_open(inside) || error(inside).is_some()).await;
+        self.shared.look(|inside| error(inside)).map_or(Ok(()), Err)
     }
 
     /// Starts no further record, and releases the prefetched ones.
@@ -92,8 +99,8 @@ impl QueueHandle {
         self.shared.look(|inside| inside.leases.counts().1)
     }
 
-    /// Whether the worker has received all records that it can get now: every partition has none left for it or has an
-    /// [error](Self::trouble), or the circuit breaker is open. It is false while a leader scans a backlog for records
+    /// Whether the worker has received all records that it can get now: every partition has none left for it, has an
+    /// [error](Self::trouble), or is paused by the circuit breaker. It is false while a leader scans a backlog for records
     /// that match the filter.
     ///
     /// Always false without [`QueueBuilder::track_idle`](super::QueueBuilder::track_idle).
@@ -103,7 +110,11 @@ impl QueueHandle {
 
     /// Returns the state of the circuit breaker.
     pub fn breaker(&self) -> BreakerState {
-        self.shared.look(|inside| inside.breaker)
+        self.shared.look(|inside| match (inside.is_breaker_open, inside.leases.counts().0) {
+            (false, _) => BreakerState::Closed,
+            (true, 0) => BreakerState::Open,
+            (true, _) => BreakerState::HalfOpen,
+        })
     }
 
     /// Returns the results of all settlements so far, including those of handlers.

@@ -21,12 +21,11 @@ use tokio::sync::oneshot;
 pub struct LeaseHandle {
     pub(super) shared: Arc<Shared>,
     pub(super) lease: Arc<Lease>,
-    pub(super) tenant: Option<u64>,
 }
 
 impl LeaseHandle {
     pub(super) fn of(Begun { arrival, lease }: Begun, shared: &Arc<Shared>) -> (ConsumedRecord, Self) {
-        (arrival.record, Self { shared: Arc::clone(shared), lease, tenant: arrival.tenant })
+        (arrival.record, Self { shared: Arc::clone(shared), lease })
     }
 
     /// See [`LeasedRecord::attempt`](super::LeasedRecord::attempt).

@@ -16,7 +16,6 @@ use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use bytes::Bytes;
 use flotilla_proto::v1;
-use flotilla_proto::v1::receive_request::Probe;
 use flotilla_proto::v1::settle_request::Outcome;
 use flotilla_types::{Monotonic, TopicName};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -41,8 +40,6 @@ pub(crate) struct Arrival {
     /// The contract's `acquire_count`.
     pub(crate) hand_outs: u32,
     pub(crate) priority: Option<i32>,
-    /// A hash of its tenant, if the leader has a circuit breaker for it.
-    pub(crate) tenant: Option<u64>,
     /// When its first lease must be extended, from its arrival.
     pub(crate) extend_in: Duration,
     pub(crate) start: Start,
@@ -103,7 +100,9 @@ pub(crate) struct Leases {
     in_work: usize,
     outboxes: BTreeMap<Key, Outbox>,
     is_closing: bool,
-    probe: Probe,
+    /// The number of failed attempts since the last success, and the reason of the last one.
+    failures: u32,
+    last_error: String,
     /// Set if the application's calls determine the credit.
     demand: Option<Demand>,
 }
@@ -126,7 +125,8 @@ impl Leases {
             in_work: 0,
             outboxes: BTreeMap::new(),
             is_closing: false,
-            probe: Probe::Unspecified,
+            failures: 0,
+            last_error: String::new(),
             demand: None,
         }
     }
@@ -287,7 +287,7 @@ impl Leases {
         }
         let mut held = self.held.len();
         if let Some(Demand::Wanted(records)) = self.demand {
-            self.credit.limit(Some(self.in_work + records));
+            self.credit.limit(self.in_work + records);
             held = self.in_work + self.waiting.len();
         }
         if self.credit.is_full(self.in_work + self.waiting.len()) {
@@ -399,13 +399,44 @@ impl Leases {
     /// The application is done with a record. Gives the settlement back if its partition is gone.
     pub(crate) fn settle(&mut self, settlement: Settlement, now: Monotonic) -> Option<Settlement> {
         let Some(held) = self.held.get_mut(&settlement.id) else { return Some(settlement) };
-        if let Stage::InWork { since, .. } = std::mem::replace(&mut held.stage, Stage::Settling) {
+        let mut has_failed = false;
+        if let Stage::InWork { since, lease, .. } = std::mem::replace(&mut held.stage, Stage::Settling) {
             self.in_work -= 1;
             self.credit.worked(now.since(since));
+            // A handler that gives up a cancelled job does not indicate an outage.
+            has_failed = settlement.ending.outcome == Outcome::Retry && !lease.cancelled.is_raised();
+        }
+        if has_failed {
+            self.last_error.clone_from(&settlement.ending.reason);
+        } else if settlement.ending.outcome == Outcome::Ack {
+            self.record_success();
         }
         let key = settlement.key.clone();
         self.outbox(&key).push(settlement);
+        if has_failed {
+            self.record_failure(now);
+        }
         None
+    }
+
+    /// Stops prefetching after as many failures as open a circuit breaker. A quick handler would otherwise fail all waiting
+    /// jobs before a leader can report that.
+    fn record_failure(&mut self, now: Monotonic) {
+        self.failures = self.failures.saturating_add(1);
+        if self.failures == self.options.breaker.failures {
+            self.credit.is_failing = true;
+            self.release_waiting(now);
+        }
+    }
+
+    fn record_success(&mut self) {
+        (self.failures, self.credit.is_failing) = (0, false);
+        self.last_error.clear();
+    }
+
+    /// The reason of the last failure, unless a record has succeeded since.
+    pub(crate) fn last_error(&self) -> &str {
+        &self.last_error
     }
 
     /// Removes an in-flight record whose settlement a transaction has accepted.
@@ -413,6 +444,7 @@ impl Leases {
         if let Some(Held { stage: Stage::InWork { since, .. }, .. }) = self.held.remove(id) {
             self.in_work -= 1;
             self.credit.worked(now.since(since));
+            self.record_success();
         }
         self.refill();
     }
@@ -425,12 +457,12 @@ impl Leases {
         }
     }
 
-    /// Releases the prefetched records of a tenant.
-    pub(crate) fn release_tenant(&mut self, tenant: u64, now: Monotonic) {
+    /// Releases the prefetched records of a partition.
+    pub(crate) fn release_prefetched(&mut self, key: &Key, now: Monotonic) {
         let released: VecDeque<_>;
         (released, self.waiting) = std::mem::take(&mut self.waiting)
             .into_iter()
-            .partition(|(_, arrival)| arrival.tenant == Some(tenant));
+            .partition(|(_, arrival)| (&arrival.record.topic, &arrival.record.partition) == (&key.0, &key.1));
         for (_, arrival) in released {
             self.release(&arrival.id, now);
         }
@@ -609,27 +641,6 @@ impl Leases {
     pub(crate) fn close(&mut self, now: Monotonic) {
         self.is_closing = true;
         self.release_waiting(now);
-    }
-
-    /// The kind of probe that streams are opened with.
-    pub(crate) fn probe(&self) -> Probe {
-        self.probe
-    }
-
-    /// Reopens all streams if the kind of probe changes.
-    pub(crate) fn set_probe(&mut self, probe: Probe) {
-        if std::mem::replace(&mut self.probe, probe) != probe {
-            self.outboxes.values_mut().for_each(Outbox::reopen);
-        }
-    }
-
-    /// At most so many records in work; `None` = as configured. With zero, what waits goes to other workers.
-    pub(crate) fn limit(&mut self, limit: Option<usize>, now: Monotonic) {
-        self.credit.limit(limit);
-        if limit == Some(0) {
-            self.release_waiting(now);
-        }
-        self.refill();
     }
 }
 

@@ -50,6 +50,7 @@ mod handle;
 mod lease;
 mod lease_handle;
 mod leases;
+mod named;
 mod notice;
 mod on_demand;
 mod outbox;

@@ -23,21 +23,26 @@ pub enum Notice {
         /// The share, or `None` if the group has none.
         share: Option<Share>,
     },
-    /// The circuit breaker opened. No handler starts until the pause ends.
+    /// The circuit breaker opened. The worker receives only probes until a record succeeds.
     Paused {
         /// Consecutive failures.
         failures: u32,
         /// Time until the next probe.
         pause: Duration,
-        /// The reason of the last failure.
+        /// The reason of this worker's last failure. It is empty if only other workers have failed.
         reason: String,
     },
-    /// A probe succeeded, and the breaker closed.
+    /// A record succeeded, and the breaker closed.
     Resumed,
     /// Follows [`Notice::GroupCreated`] if the new group has a filter.
     FilterSet {
         /// The filter.
         filter: String,
+    },
+    /// The worker's queue does not exist. The worker starts once it is created.
+    QueueMissing {
+        /// The node's message, with the remedy.
+        reason: String,
     },
 }
 
@@ -46,7 +51,8 @@ impl fmt::Display for Notice {
         match self {
             Self::GroupCreated { topic } => write!(f, "created in topic {topic} with the default policy"),
             Self::Paused { failures, pause, reason } => {
-                write!(f, "pausing for {pause:?} after {failures} consecutive failures (last: {reason})")
+                write!(f, "pausing for {pause:?} after {failures} consecutive failures")?;
+                if reason.is_empty() { Ok(()) } else { write!(f, " (last: {reason})") }
             }
             Self::FilterChanged { filter: Some(filter) } => write!(f, "the filter is now `{filter}`"),
             Self::FilterChanged { filter: None } => f.write_str("the filter was removed"),
@@ -58,6 +64,7 @@ impl fmt::Display for Notice {
                 "no canary share is set, so this worker is idle; set one with \
                  `flotilla group update --canary`",
             ),
+            Self::QueueMissing { reason } => write!(f, "waiting for its creation: {reason}"),
             Self::Resumed => f.write_str("a record succeeded, resuming"),
         }
     }

@@ -2,7 +2,7 @@
 
 use super::handle::QueueHandle;
 use super::lease_handle::LeaseHandle;
-use super::shared::{Mode, Shared};
+use super::shared::Shared;
 use crate::error::Result;
 use crate::record::ConsumedRecord;
 use std::time::Duration;
@@ -24,7 +24,7 @@ impl QueueHandle {
             let _ =
                 tokio::time::timeout(LINGER, shared.until(|inside| inside.leases.is_batch_complete(most)))
                     .await;
-            let begun = shared.begin(most, Mode::Manual)?;
+            let begun = shared.begin(most)?;
             if !begun.is_empty() {
                 return Ok(begun.into_iter().map(|begun| LeaseHandle::of(begun, shared)).collect());
             }
@@ -34,7 +34,7 @@ impl QueueHandle {
     /// Waits for the records that the client's producers have sent, and returns their first failure that the application
     /// has not seen. Call it before an acknowledgement.
     pub async fn results_stored(&self) -> Result<()> {
-        self.shared.barrier.wait(self.shared.topics.clone()).await;
+        self.shared.barrier.wait(self.topics()).await;
         self.shared.barrier.report()
     }
 }

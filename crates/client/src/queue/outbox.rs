@@ -119,8 +119,6 @@ pub(crate) struct Outbox {
     limit: usize,
     /// The last limit that was sent to the leader.
     sent_limit: usize,
-    /// The options of the stream have changed. Nothing is sent until the next one.
-    begins_anew: bool,
     /// Since when the leader owes an answer.
     waits_since: Option<Monotonic>,
     /// Wakes the partition's task.
@@ -155,17 +153,6 @@ impl Outbox {
         self.sent_limit != self.limit
     }
 
-    /// Requests a new stream. Nothing more is sent on this one.
-    pub(crate) fn reopen(&mut self) {
-        self.begins_anew = true;
-        self.wake.notify_one();
-    }
-
-    /// Whether another stream is needed.
-    pub(crate) fn begins_anew(&self) -> bool {
-        self.begins_anew
-    }
-
     /// The credit for the first message of a stream. Limits replace it afterwards.
     pub(crate) fn initial_credit(&mut self) -> Option<v1::Credit> {
         self.sent_limit = self.limit;
@@ -182,9 +169,6 @@ impl Outbox {
     /// The next message.
     pub(crate) fn next(&mut self, group: &str, now: Monotonic) -> Option<v1::receive_request::Request> {
         use v1::receive_request::{CreditLimit, Request};
-        if self.begins_anew {
-            return None;
-        }
         // A withdrawal must precede the releases, or their records would be delivered again.
         if self.has_new_limit() {
             self.sent_limit = self.limit;
@@ -215,7 +199,6 @@ impl Outbox {
     /// The stream is over. What was not answered is sent again, before anything else; extensions are made anew.
     pub(crate) fn close(&mut self) {
         (self.received, self.limit, self.sent_limit) = (0, 0, 0);
-        self.begins_anew = false;
         self.waits_since = None;
         self.queued.retain(|settlement| !settlement.extends());
         while let Some(settlement) = self.sent.pop_back() {

@@ -2,8 +2,8 @@
 //! each stream with what the worker still has, so that a new leader gives that to no other worker.
 
 use super::Key;
-use super::shared::{Mode, Shared};
-use super::{group, wire};
+use super::shared::Shared;
+use super::{breaker, group, wire};
 use crate::connection::{Connection, Lane};
 use crate::error::{Class, Error, Result};
 use crate::groups::shared::to_wire;
@@ -16,6 +16,7 @@ use flotilla_proto::v1;
 use flotilla_proto::v1::receive_request::{Open, Request};
 use flotilla_proto::v1::receive_response::Response;
 use flotilla_types::{Action, LeaderHint, Reason, Term};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -63,12 +64,10 @@ async fn follow_leaders(shared: &Shared, key: &Key) -> Error {
     let mut backoff = Backoff::default();
     let mut asked = Term(0);
     loop {
-        let ended = follow(shared, key, &mut asked, &mut backoff).await;
+        let Err(error) = follow(shared, key, &mut asked, &mut backoff).await;
         let now = shared.now();
         shared.change(|inside| inside.leases.close_stream(key, now));
-        // Nothing is wrong where only credit was taken back: the next stream begins at once.
-        let Err(error) = ended else { continue };
-        if error.class() == Class::Fatal {
+        if error.class() == Class::Fatal && !super::named::waits_after(shared, &error) {
             return error;
         }
         pause(shared, key, error, asked, &mut backoff).await;
@@ -108,8 +107,8 @@ fn leader<'a>(routes: &'a Routes, key: &Key) -> Option<&'a LeaderHint> {
     routes.leadership(key.0.as_str(), key.1)?.leader.as_ref()
 }
 
-/// Follows one leader. Ends with the reason why another stream is needed; `Ok` = only to change its options.
-async fn follow(shared: &Shared, key: &Key, asked: &mut Term, backoff: &mut Backoff) -> Result<()> {
+/// Follows one leader. Ends with the reason why another stream is needed.
+async fn follow(shared: &Shared, key: &Key, asked: &mut Term, backoff: &mut Backoff) -> Result<Infallible> {
     let mut routes = shared.client.metadata.watch();
     let to = leader(&routes.borrow_and_update(), key).cloned().ok_or_else(|| {
         let message = format!("partition {}/{} currently has no leader", key.0, key.1);
@@ -119,11 +118,10 @@ async fn follow(shared: &Shared, key: &Key, asked: &mut Term, backoff: &mut Back
     let pool = &shared.client.pool;
     let slot = pool.fetches.take(&to.endpoint);
     let connection = pool.connect(&to.endpoint, Lane::Fetch(slot.connection)).await?;
-    let ended = tokio::select! {
+    let Err(error) = tokio::select! {
         ended = talk(shared, key, &connection, backoff) => ended,
         moved = moved(&mut routes, key, &to) => return Err(moved),
     };
-    let Err(error) = ended else { return Ok(()) };
     if error.is_outcome_unknown() && error.action() == Action::Retry {
         // The node gave no reason: the connection may be half dead, so the next stream has another.
         pool.discard(&to.endpoint, Lane::Fetch(slot.connection), &connection).await;
@@ -140,10 +138,15 @@ async fn moved(routes: &mut watch::Receiver<Arc<Routes>>, key: &Key, from: &Lead
     Error::retriable(Reason::NotLeader, "the leader changed while the queue stream was open")
 }
 
-/// One stream, from its first message to its end. `Ok` = it is reopened to change its options.
-async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut Backoff) -> Result<()> {
+/// One stream, from its first message to its end.
+async fn talk(
+    shared: &Shared,
+    key: &Key,
+    connection: &Connection,
+    backoff: &mut Backoff,
+) -> Result<Infallible> {
     shared.set_idle(key, false);
-    let (held, mode) = shared.change(|inside| (inside.leases.open(key), inside.mode));
+    let held = shared.change(|inside| inside.leases.open(key));
     let (requests, mut answers) = open(shared, key, connection, held).await?;
     shared.look(|inside| inside.trouble.remove(key));
     let wake = shared.look(|inside| Arc::clone(&inside.leases.outbox(key).wake));
@@ -153,16 +156,7 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
     let mut latency = Duration::ZERO;
     let tracks_idle = shared.look(|inside| inside.group.tracks_idle);
     loop {
-        let (reopens, is_awaiting, is_empty) = shared.look(|inside| {
-            let has_stale_breaker = inside.mode != mode && inside.group.has_tenants();
-            let outbox = inside.leases.outbox(key);
-            (outbox.begins_anew() || has_stale_breaker, outbox.waits_since().is_some(), outbox.is_empty())
-        });
-        // Responses in flight are awaited first: the outcome of a repeated settlement can be unknown.
-        if reopens && !is_awaiting {
-            return Ok(());
-        }
-        let sends = is_taken && !reopens && !is_empty;
+        let sends = is_taken && !shared.look(|inside| inside.leases.outbox(key).is_empty());
         tokio::select! {
             answer = answers.message() => match answer {
                 Ok(Some(answer)) => {
@@ -210,7 +204,6 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
     let open = shared.look(|inside| Open {
         group_id: shared.group.clone(),
         member_id: shared.member_id.clone(),
-        member_epoch: 0,
         sequence,
         credit_limits: true,
         report_cancelled: true,
@@ -223,8 +216,9 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         report_group: true,
         report_idle: inside.group.tracks_idle,
         require_group: inside.group.must_exist(),
-        probe: inside.leases.probe().into(),
-        tenant_breaker: shared.options.breaker.to_wire().filter(|_| inside.mode == Mode::Handlers),
+        tenant_breaker: shared.options.breaker.to_wire(),
+        report_breaker: shared.options.breaker.is_enabled(),
+        ..Open::default()
     });
     let first = v1::ReceiveRequest { request: Some(Request::Open(open)) };
     requests.try_send(first).map_err(|_| Error::outcome_unknown("the stream's send buffer is full"))?;
@@ -286,6 +280,10 @@ fn take(shared: &Shared, key: &Key, answer: v1::ReceiveResponse) -> Result<()> {
         }
         Some(Response::Cancelled(cancelled)) => {
             shared.change(|inside| inside.leases.cancel(&cancelled.delivery_ids, now));
+            Ok(())
+        }
+        Some(Response::Breaker(report)) => {
+            breaker::update(shared, key, &report);
             Ok(())
         }
         // `None` is a response of a later version.

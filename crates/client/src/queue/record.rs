@@ -30,7 +30,6 @@ use tokio::sync::oneshot;
 pub struct LeasedRecord {
     record: ConsumedRecord,
     hand_outs: u32,
-    tenant: Option<u64>,
     lease: Arc<Lease>,
     shared: Arc<Shared>,
     /// The worker settles it when the handler has ended.
@@ -61,7 +60,6 @@ impl LeasedRecord {
         Self {
             record: arrival.record,
             hand_outs: arrival.hand_outs,
-            tenant: arrival.tenant,
             lease,
             shared: Arc::clone(shared),
             is_in_handler: false,
@@ -72,7 +70,7 @@ impl LeasedRecord {
     pub(super) fn hand_over(mut self) -> (Self, LeaseHandle) {
         self.is_in_handler = true;
         let (shared, lease) = (Arc::clone(&self.shared), Arc::clone(&self.lease));
-        let lease = LeaseHandle { shared, lease, tenant: self.tenant };
+        let lease = LeaseHandle { shared, lease };
         (self, lease)
     }
 

@@ -2,7 +2,6 @@
 //! that rises with every change, so that no task misses one.
 
 use super::Key;
-use super::breaker::{Breaker, BreakerState, TenantFailures};
 use super::config::QueueOptions;
 use super::counts::SettlementCounts;
 use super::ending::Ending;
@@ -10,6 +9,7 @@ use super::group::GroupView;
 use super::handle::{Observer, Settled};
 use super::lease::Lease;
 use super::leases::{Begun, Finished, Leases};
+use super::named::Topics;
 use super::notice::Notice;
 use super::outbox::Settlement;
 use super::record::Settling;
@@ -17,6 +17,7 @@ use crate::client::Inner;
 use crate::error::{Error, Result};
 use crate::outcomes::CommitBarrier;
 use crate::traces::Trail;
+use flotilla_proto::v1::settle_request::Outcome;
 use flotilla_types::{Monotonic, Reason, TopicName};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -26,13 +27,6 @@ use tokio::sync::{oneshot, watch};
 
 /// Notices that are kept until the application takes them. The oldest are dropped.
 const NOTICES_MAX: usize = 100;
-
-/// How the application receives records. Only handlers have circuit breakers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
-    Handlers,
-    Manual,
-}
 
 /// Everything behind the lock. Nothing is awaited while it is held.
 #[derive(Debug)]
@@ -44,10 +38,10 @@ pub(crate) struct Inside {
     pub(crate) trouble: BTreeMap<Key, Error>,
     /// Partitions whose leaders may have more records for this worker.
     pub(crate) busy: BTreeSet<Key>,
-    pub(crate) breaker: BreakerState,
-    /// `Handlers` until the application first requests a record, so that earlier deliveries have their tenants.
-    pub(crate) mode: Mode,
+    /// A leader has reported that the circuit breaker is open, and no record has succeeded since.
+    pub(crate) is_breaker_open: bool,
     pub(crate) group: GroupView,
+    pub(crate) topics: Topics,
     pub(crate) notices: VecDeque<Notice>,
     /// The number of streams that the worker has opened.
     pub(crate) streams: u64,
@@ -58,9 +52,6 @@ pub(crate) struct Shared {
     pub(crate) client: Arc<Inner>,
     pub(crate) options: QueueOptions,
     pub(crate) group: String,
-    pub(crate) topics: Vec<TopicName>,
-    /// Locked before `inside`.
-    pub(crate) breaker: Mutex<(Breaker, TenantFailures)>,
     /// Held by the one caller that waits for a handler's record, so that a change does not wake all of them.
     pub(crate) turn: tokio::sync::Mutex<()>,
     pub(crate) barrier: CommitBarrier,
@@ -101,19 +92,17 @@ impl Shared {
             errors: VecDeque::new(),
             trouble: BTreeMap::new(),
             busy: BTreeSet::new(),
-            breaker: BreakerState::default(),
-            mode: if view.is_on_demand { Mode::Manual } else { Mode::Handlers },
+            is_breaker_open: false,
             group: view,
+            topics: Topics::new(topics),
             notices: VecDeque::new(),
             streams: 0,
         };
         Self {
             trail: Trail::new(&client.tracing, Some(&group)),
             barrier: CommitBarrier::new(Arc::clone(&client.outcomes)),
-            breaker: Mutex::new((Breaker::new(options.breaker), TenantFailures::default())),
             turn: tokio::sync::Mutex::new(()),
             observer: OnceLock::new(),
-            topics,
             client,
             options,
             group,
@@ -139,8 +128,7 @@ impl Shared {
         self.look(|inside| {
             let has_pending = inside.leases.held() > inside.leases.counts().0 && inside.trouble.is_empty();
             let has_more = has_pending || inside.busy.iter().any(|key| !inside.trouble.contains_key(key));
-            let is_paused = inside.breaker == BreakerState::Open;
-            inside.group.tracks_idle && inside.errors.is_empty() && (is_paused || !has_more)
+            inside.group.tracks_idle && !inside.topics.is_pending() && inside.errors.is_empty() && !has_more
         })
     }
 
@@ -200,14 +188,11 @@ impl Shared {
     }
 
     /// The next records, as there are places for them.
-    pub(crate) fn begin(&self, most: usize, mode: Mode) -> Result<Vec<Begun>> {
+    pub(crate) fn begin(&self, most: usize) -> Result<Vec<Begun>> {
         let now = self.now();
-        self.look(|inside| {
-            inside.mode = mode;
-            match inside.errors.pop_front() {
-                Some(error) => Err(error),
-                None => Ok(inside.leases.begin(most, now)),
-            }
+        self.look(|inside| match inside.errors.pop_front() {
+            Some(error) => Err(error),
+            None => Ok(inside.leases.begin(most, now)),
         })
     }
 
@@ -237,8 +222,18 @@ impl Shared {
 
     /// Queues a settlement for its partition's leader.
     pub(crate) fn submit(&self, settlement: Settlement) {
-        let now = self.now();
-        if let Some(settlement) = self.change(|inside| inside.leases.settle(settlement, now)) {
+        let (now, has_succeeded) = (self.now(), settlement.ending.outcome == Outcome::Ack);
+        // The leader that reported an open breaker may be gone, or have no job left to close it.
+        let (has_resumed, unread) = self.change(|inside| {
+            (
+                has_succeeded && std::mem::take(&mut inside.is_breaker_open),
+                inside.leases.settle(settlement, now),
+            )
+        });
+        if has_resumed {
+            self.notify(Notice::Resumed);
+        }
+        if let Some(settlement) = unread {
             let error = not_read(&settlement.key);
             self.finish([(settlement, Err(error))]);
         }

@@ -49,7 +49,6 @@ pub(super) fn arrival(key: &Key, delivery: v1::Delivery, now: TimestampMs) -> Op
         attempt: delivery.delivery_count.unsigned_abs(),
         hand_outs: delivery.acquire_count.unsigned_abs(),
         priority: delivery.priority,
-        tenant: delivery.tenant,
         extend_in: half.clamp(FIRST_EXTENSION_MIN, FIRST_EXTENSION_MAX),
         start: if delivery.confirm_start { Start::Unconfirmed } else { Start::Allowed },
     })

@@ -1,14 +1,11 @@
 //! Runs a handler for each record, and settles the record as the handler ends.
 
-use super::breaker::{Breaker, BreakerState, TenantFailures};
 use super::consumer::QueueConsumer;
 use super::ending::{Ending, HandlerError};
 use super::handle::QueueHandle;
 use super::lease_handle::LeaseHandle;
 use super::leases::Begun;
-use super::notice::Notice;
 use super::record::LeasedRecord;
-use super::shared::{Mode, Shared};
 use crate::error::Result;
 use crate::outcomes;
 use crate::record::ConsumedRecord;
@@ -68,18 +65,14 @@ impl QueueConsumer {
                 },
             }
         };
-        let shared = &worker.shared;
         // Tasks that are not done in time end with the call.
-        let _ = tokio::time::timeout(shared.options.close_timeout, tasks.join()).await;
-        let mut breakers = shared.breaker.lock();
-        *breakers = (Breaker::new(shared.options.breaker), TenantFailures::default());
-        obey(shared, &breakers.0);
+        let _ = tokio::time::timeout(worker.shared.options.close_timeout, tasks.join()).await;
         outcome
     }
 }
 
 impl QueueHandle {
-    /// Waits for the record of a handler that the caller runs itself, within the concurrency and the circuit breaker.
+    /// Waits for the record of a handler that the caller runs itself, within the concurrency.
     /// End it with [`LeaseHandle::finish`]. Several tasks can wait at once, and this method is cancel safe.
     pub async fn next_job(&self) -> Result<(ConsumedRecord, LeaseHandle)> {
         Ok(LeaseHandle::of(self.next_begun().await?, &self.shared))
@@ -87,7 +80,7 @@ impl QueueHandle {
 
     async fn next_begun(&self) -> Result<Begun> {
         let shared = &self.shared;
-        let begin = || shared.begin(1, Mode::Handlers).map(|mut begun| begun.pop()).transpose();
+        let begin = || shared.begin(1).map(|mut begun| begun.pop()).transpose();
         if let Some(begun) = begin() {
             return begun;
         }
@@ -95,91 +88,21 @@ impl QueueHandle {
         let mut versions = shared.watch();
         loop {
             versions.borrow_and_update();
-            let rest = pass_time(shared);
             if let Some(begun) = begin() {
                 return begun;
             }
-            match rest {
-                Some(rest) => drop(tokio::time::timeout(rest, versions.changed()).await),
-                None => drop(versions.changed().await),
-            }
+            let _ = versions.changed().await; // the sender lives in `shared`
         }
     }
 }
 
 impl LeaseHandle {
-    /// Settles the record with its handler's result, which also counts for the circuit breaker.
+    /// Settles the record with its handler's result, unless the handler has settled it.
     pub fn finish(&self, result: std::result::Result<(), HandlerError>) {
-        let (shared, ending) = (&self.shared, Ending::of(result));
-        // A handler that gives up a cancelled job does not indicate an outage.
-        if ending.outcome != Outcome::Retry || !self.is_cancelled() {
-            let (breaker, tenants) = &mut *shared.breaker.lock();
-            observe_tenant(shared, tenants, self.tenant, ending.outcome);
-            observe(shared, breaker, &ending, self.attempt() <= 1, self.tenant);
-            obey(shared, breaker);
-        }
         if self.lease.claim().is_ok() {
-            shared.submit(shared.prepare(&self.lease, ending));
+            self.shared.submit(self.shared.prepare(&self.lease, Ending::of(result)));
         }
     }
-}
-
-/// Ends the breaker's pauses that are over. Returns the time until the next one ends.
-fn pass_time(shared: &Shared) -> Option<Duration> {
-    let (breaker, _) = &mut *shared.breaker.lock();
-    while breaker.rest(shared.now())?.is_zero() {
-        breaker.try_again();
-        obey(shared, breaker);
-    }
-    breaker.rest(shared.now())
-}
-
-/// Passes a handler's result to the breaker, and reports when it opens or closes.
-fn observe(shared: &Shared, breaker: &mut Breaker, ending: &Ending, is_fresh: bool, tenant: Option<u64>) {
-    let (before, now) = (breaker.state(), shared.now());
-    match ending.outcome {
-        Outcome::Ack => breaker.succeeded(),
-        Outcome::Retry => breaker.failed(now, is_fresh, tenant),
-        _ => {} // no evidence about the next record
-    }
-    match breaker.state() {
-        state if state == before => {}
-        BreakerState::Open => shared.notify(Notice::Paused {
-            failures: breaker.failures(),
-            pause: breaker.rest(now).unwrap_or_default(),
-            reason: ending.reason.clone(),
-        }),
-        BreakerState::Closed => shared.notify(Notice::Resumed),
-        BreakerState::HalfOpen => {}
-    }
-}
-
-fn observe_tenant(shared: &Shared, tenants: &mut TenantFailures, tenant: Option<u64>, outcome: Outcome) {
-    if let Some(tenant) = tenant.filter(|_| matches!(outcome, Outcome::Ack | Outcome::Retry))
-        && (1..=tenants.record(tenant, outcome == Outcome::Retry)).contains(&shared.options.breaker.failures)
-    {
-        let now = shared.now();
-        shared.change(|inside| inside.leases.release_tenant(tenant, now));
-    }
-}
-
-/// Begins as many records as the breaker lets through.
-fn obey(shared: &Shared, breaker: &Breaker) {
-    let state = breaker.state();
-    let before = shared.look(|inside| {
-        inside.leases.set_probe(breaker.probe());
-        std::mem::replace(&mut inside.breaker, state)
-    });
-    if before == state {
-        return;
-    }
-    let limit = match state {
-        BreakerState::Closed => None,
-        BreakerState::Open => Some(0),
-        BreakerState::HalfOpen => Some(1),
-    };
-    let now = shared.now();
-    shared.change(|inside| inside.leases.limit(limit, now));
 }
 
 /// A handler that runs. Dropped in its midst, it gives the record to another worker.

@@ -6,7 +6,7 @@ use super::{Partition, TOPIC, records_of};
 use bytes::Bytes;
 use flotilla_proto::v1;
 use flotilla_proto::v1::dead_letter::Cause;
-use flotilla_proto::v1::receive_request::{Open, Probe};
+use flotilla_proto::v1::receive_request::Open;
 use flotilla_proto::v1::settle_request::{Outcome, Settlement};
 use flotilla_proto::v1::{ErrorAction, ErrorReason};
 use std::collections::{BTreeMap, VecDeque};
@@ -62,8 +62,8 @@ pub struct Queue {
     pub dead: Vec<v1::DeadLetter>,
     /// Policies that clients have set, by group.
     pub policies: BTreeMap<String, v1::QueuePolicy>,
-    /// Whether the group has `fair_by`. All records belong to one tenant.
-    pub has_tenants: bool,
+    /// While it is set, streams report that and deliver nothing.
+    pub is_breaker_open: bool,
     pub faults: VecDeque<QueueFault>,
     /// How each stream began.
     pub opened: Vec<Open>,
@@ -88,7 +88,7 @@ impl Default for Queue {
             max_deliveries: 5,
             dead: Vec::new(),
             policies: BTreeMap::new(),
-            has_tenants: false,
+            is_breaker_open: false,
             faults: VecDeque::new(),
             opened: Vec::new(),
             settled: Vec::new(),
@@ -178,19 +178,7 @@ impl Queue {
     }
 
     /// Hands out what is ready, at most so many.
-    fn hand_out(
-        &mut self,
-        partition: i32,
-        log: &Partition,
-        (member, probe): (&str, Probe),
-        most: i64,
-    ) -> Vec<v1::Delivery> {
-        if probe == Probe::FreshFirst {
-            let fresh = self.hand_out(partition, log, (member, Probe::FreshOnly), most);
-            if !fresh.is_empty() {
-                return fresh;
-            }
-        }
+    fn hand_out(&mut self, partition: i32, log: &Partition, member: &str, most: i64) -> Vec<v1::Delivery> {
         let mut deliveries = Vec::new();
         let now = Instant::now();
         for (base, _, batch) in &log.batches {
@@ -204,9 +192,6 @@ impl Queue {
                     at: now,
                 });
                 if deliveries.len() as i64 >= most || entry.state != State::Available || entry.at > now {
-                    continue;
-                }
-                if probe == Probe::FreshOnly && entry.failures > 0 {
                     continue;
                 }
                 entry.hand_outs += 1;

@@ -6,7 +6,7 @@ use crate::core::clock::approximately;
 use crate::groups::explain::records_are;
 use crate::groups::status::GroupStatus;
 use crate::groups::{Finding, cause};
-use crate::queue::types::obstacle::Obstacle;
+use crate::queue::types::obstacle::{Obstacle, OpenBreakers};
 use flotilla_types::plural::counted;
 use flotilla_types::{Share, TimestampMs};
 
@@ -38,6 +38,7 @@ impl QueueGroup {
             whole.push((cause::NO_MEMBERS, "the group has no workers".to_owned(), None));
         }
         whole.extend(self.of_rate().into_iter().chain(self.of_canary()).chain(self.of_failures(now)));
+        whole.extend(self.of_breakers());
         let mut findings: Vec<Finding> = whole.into_iter().map(|reason| finding(None, reason)).collect();
         for stats in &self.partitions {
             let reasons = match &stats.summary {
@@ -47,7 +48,7 @@ impl QueueGroup {
                         .into_iter()
                         .chain(self.of_workers(summary, has_workers))
                         .chain(self.of_obstacle(summary))
-                        .chain(of_records(summary))
+                        .chain(of_records(summary, self.policy.order_by_key))
                         .collect()
                 }
                 Err(failure) => vec![(cause::NO_LEADER, failure.message.clone(), None)],
@@ -83,6 +84,21 @@ impl QueueGroup {
         Some((cause::FAILING, detail, Some(streak.since)))
     }
 
+    /// Reports the open circuit breakers of the partitions that have jobs.
+    fn of_breakers(&self) -> Option<Reason> {
+        let with_jobs = self.summaries().filter(|summary| summary.depth.total() > 0);
+        let whose = match with_jobs.map(|summary| summary.breakers).reduce(OpenBreakers::merge)? {
+            OpenBreakers { queue: true, .. } => "the queue".to_owned(),
+            OpenBreakers { canary: true, .. } => "the canary workers".to_owned(),
+            OpenBreakers { workers: 0, .. } => return None,
+            OpenBreakers { workers, .. } => counted(workers, "worker"),
+        };
+        let detail = format!(
+            "the circuit breaker is open for {whose} after consecutive failures; one job at a time is delivered until one succeeds"
+        );
+        Some((cause::BREAKER_OPEN, detail, None))
+    }
+
     fn of_rate(&self) -> Option<Reason> {
         let rate = self.settings.max_rate.filter(|_| self.summaries().any(|summary| summary.is_throttled))?;
         let available: u64 = self.summaries().map(|summary| summary.depth.available).sum();
@@ -112,16 +128,19 @@ impl QueueGroup {
     }
 
     fn of_obstacle(&self, summary: &QueueSummary) -> Option<Reason> {
-        let available = records_are(summary.depth.available);
-        let (cause, detail) = match summary.obstacle.filter(|_| summary.depth.available > 0)? {
+        // Without per-key order, blocked jobs wait for their tenant's limit.
+        let ready =
+            summary.depth.available + if self.policy.order_by_key { 0 } else { summary.depth.blocked };
+        let available = records_are(ready);
+        let (cause, detail) = match summary.obstacle.filter(|_| ready > 0)? {
             Obstacle::TenantLimit => {
                 let limit = self.settings.max_in_flight_per_tenant?;
                 let detail = format!(
-                    "{available} available, but each waiting tenant has {limit} leased, which is the group's max_in_flight_per_tenant"
+                    "{available} ready, but each waiting tenant has {limit} leased, which is the group's max_in_flight_per_tenant"
                 );
                 (cause::TENANT_LIMIT, detail)
             }
-            Obstacle::FailingTenants { tenants } => (cause::TENANT_FAILING, format!("{available} available, but workers have paused {tenants} of the tenants after consecutive failures")),
+            Obstacle::FailingTenants { tenants } => (cause::TENANT_FAILING, format!("{available} ready, but the circuit breaker has paused {tenants} of the tenants after consecutive failures")),
             Obstacle::Isolation => (cause::ISOLATED, "a job that crashed, expired or was released with others is delivered alone, to a worker without other jobs".to_owned()),
             Obstacle::Ranges => return None,
         };
@@ -140,10 +159,7 @@ impl QueueGroup {
         } else if !has_worker(summary) {
             (cause::NOT_SUBSCRIBED, "no worker receives from this partition".to_owned())
         } else if acquired == 0 && !summary.is_polled {
-            (
-                cause::NO_CREDIT,
-                "the connected workers request none; their circuit breakers may be open".to_owned(),
-            )
+            (cause::NO_CREDIT, "the connected workers request none".to_owned())
         } else {
             return None;
         };
@@ -152,7 +168,7 @@ impl QueueGroup {
 }
 
 /// Why the other records of a partition are not available.
-fn of_records(summary: &QueueSummary) -> Vec<Reason> {
+fn of_records(summary: &QueueSummary, by_key: bool) -> Vec<Reason> {
     let (depth, mut reasons) = (summary.depth, Vec::new());
     if let Some(OpenTransaction { id, since }) = &summary.transaction {
         let detail =
@@ -170,7 +186,7 @@ fn of_records(summary: &QueueSummary) -> Vec<Reason> {
     }
     let what =
         format!("for an earlier record with the same key; the oldest unsettled offset is {}", summary.start);
-    waiting(cause::KEY_BLOCKED, depth.blocked, depth.available == 0, &what, None);
+    waiting(cause::KEY_BLOCKED, depth.blocked, by_key && depth.available == 0, &what, None);
     let what = "for a retry or for their scheduled delivery time";
     waiting(cause::DELAYED, depth.delayed, depth.available == 0, what, None);
     waiting(cause::ARCHIVING, depth.archiving, true, "to be stored in the dead-letter topic", None);

@@ -2,6 +2,7 @@
 
 use crate::core::{ForcedTrim, of_queues};
 use crate::queue::QueueManager;
+use crate::queue::depth::Gauges;
 use crate::queue::partition::QueuePartition;
 use crate::queue::state::MAINTENANCE_INTERVAL;
 use crate::queue::state::decisions::released;
@@ -57,6 +58,7 @@ impl QueueManager {
                 }
                 self.metrics.queue_memory_bytes.set(self.local.budget.used() as i64);
                 self.update_canary_series(&mut canaries);
+                self.maintain_breakers();
                 self.local.counters.remove_unused(&self.metrics);
                 self.local.pull_lines.remove_unused();
                 self.local.comparisons.remove_unused();
@@ -146,12 +148,13 @@ impl QueueManager {
                 queues.push(((topic.name.clone(), partition, shard.clone(), group), lag as i64));
             }
         }
-        let (mut depths, mut ages) = (Vec::new(), Vec::new());
+        let (mut depths, mut ages, mut gauges) = (Vec::new(), Vec::new(), Gauges::default());
         let mut backlogs: BTreeMap<_, (u64, Duration)> = BTreeMap::new();
         for ((topic, partition, shard, group), _) in
             self.metrics.highest("flotilla_queue_depth_records", queues, REPORTED_MAX)
         {
             let Some(depth) = self.depth_here(&shard, &group).await else { continue };
+            gauges.add(self, &shard, &group, &depth);
             if let Some(route) = routes.topics.get(&topic)
                 && let Some(age) = depth.oldest_age.filter(|_| group.as_str() != LETTERS_GROUP)
             {
@@ -169,6 +172,7 @@ impl QueueManager {
             let labels = GroupPartitionLabels { group: group.to_string(), topic, partition };
             ages.extend(age.map(|age| (labels, age.as_secs_f64())));
         }
+        gauges.show(self);
         self.metrics.queue_depth.show(depths);
         self.metrics.queue_oldest_age_seconds.show(ages);
         let (results, now) = (&self.local.results, self.clock.wall());

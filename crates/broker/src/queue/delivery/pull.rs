@@ -1,6 +1,6 @@
 //! Records for workers that request one response at a time, through any node.
 //!
-//! The node queries the leaders of the topic's partitions in turn, usually starting with itself. Only a response that reaches
+//! The node queries the leaders of the topics' partitions in turn, usually starting with itself. Only a response that reaches
 //! the worker may hold leases, so it first takes the ready records, and otherwise waits without a lease (`wait`).
 
 pub(crate) mod wait;
@@ -11,7 +11,6 @@ use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::queue::QueueManager;
-use crate::queue::manager::recent_pulls::REMEMBERED_FOR;
 use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::read_queue;
 use crate::queue::partition::watch::CHECK_INTERVAL;
@@ -26,7 +25,7 @@ use crate::queue::types::turns::{Priorities, Spread, Turn};
 use crate::queue::types::worker::Worker;
 use crate::telemetry::metrics;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, GroupId, NodeId, Reason, ShardId, duration, limits};
+use flotilla_types::{Failure, GroupId, NodeId, Reason, ShardId, TopicName, limits};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -78,14 +77,29 @@ declare_request! {
 
 impl QueueManager {
     pub async fn pull(self: &Arc<Self>, context: &Context, pull: Pull) -> Result<Vec<Delivery>, Error> {
-        let pulled = self.try_pull(context, &pull).await;
+        self.pull_topics(context, &pull, &[]).await
+    }
+
+    /// Also takes from the `others`, which are topics of the group.
+    pub async fn pull_topics(
+        self: &Arc<Self>,
+        context: &Context,
+        pull: &Pull,
+        others: &[TopicName],
+    ) -> Result<Vec<Delivery>, Error> {
+        let pulled = self.try_pull(context, pull, &others.iter().chain([&pull.topic]).collect()).await;
         if let Err(error) = &pulled {
             metrics::count(&self.metrics.group_errors, error.describe().reason);
         }
         pulled
     }
 
-    async fn try_pull(self: &Arc<Self>, context: &Context, pull: &Pull) -> Result<Vec<Delivery>, Error> {
+    async fn try_pull(
+        self: &Arc<Self>,
+        context: &Context,
+        pull: &Pull,
+        topics: &BTreeSet<&TopicName>,
+    ) -> Result<Vec<Delivery>, Error> {
         check_group(&pull.group)?;
         checked_lease("lease_duration", pull.lease)?;
         let records = (pull.max_records as usize).clamp(1, RECORDS_MAX);
@@ -97,10 +111,10 @@ impl QueueManager {
         let (mut short_waits, mut woken_by) = (0, None);
         loop {
             self.recheck(context)?;
-            let leaders = self.leaders_of(&BTreeSet::from([&pull.topic]))?;
+            let leaders = self.leaders_of(topics)?;
             let only = woken_by.take().filter(|node| leaders.contains_key(node));
             let key = (self.topic_route(&pull.topic)?.id, pull.group.clone());
-            let must_exist = self.local.recent_pulls.renew(&key, self.clock.monotonic());
+            let must_exist = self.local.recent_pulls.renew(&key, self.clock.monotonic()) || topics.len() > 1;
             let taken = self.take_from(context, (&leaders, only), pull, (records, must_exist)).await;
             if taken.is_ok() && !must_exist {
                 self.local.recent_pulls.insert(key, self.clock.monotonic());
@@ -111,12 +125,7 @@ impl QueueManager {
                     return Ok(deliveries);
                 }
                 Err(error) if must_exist && error.describe().reason == Reason::NotFound => {
-                    let message = format!(
-                        "queue group {} was deleted; create it again, or pull after {} without pulls for the default policy",
-                        pull.group,
-                        duration::format(REMEMBERED_FOR)
-                    );
-                    return Err(Error::remote(Failure { message, ..error.describe() }));
+                    return Err(self.deleted_group(&pull.group));
                 }
                 // Another leader may have records.
                 Err(_) if only.is_some() && leaders.len() > 1 => {}
@@ -125,7 +134,7 @@ impl QueueManager {
                 }
                 Ok(_) if short_waits < SHORT_WAITS_MAX => {
                     let started = self.clock.monotonic();
-                    woken_by = self.wait_in_line(pull, left).await;
+                    woken_by = self.wait_in_line(pull, topics, left).await;
                     let is_short = self.clock.monotonic().since(started) < BACKOFF;
                     short_waits = if is_short { short_waits + 1 } else { 0 };
                 }

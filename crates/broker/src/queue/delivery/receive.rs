@@ -21,7 +21,7 @@ use crate::queue::table::{Holder, Lease};
 use crate::queue::types::delivery_id::DeliveryId;
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
-use crate::queue::types::request::{Delivery, Open, StreamOptions};
+use crate::queue::types::request::{BreakerPause, Delivery, Open, StreamOptions};
 use crate::queue::types::worker::Worker;
 use crate::routes::RouteError;
 use bytes::Bytes;
@@ -60,6 +60,9 @@ pub enum Event {
     Lost(Vec<Bytes>),
     /// Delivery ids of leased jobs that have been cancelled, if [`StreamOptions::report_cancelled`] requests them.
     Cancelled(Vec<Bytes>),
+    /// A circuit breaker has opened or deliveries have resumed, if [`StreamOptions::report_breaker`] requests that. It has
+    /// a value while the worker receives only probes.
+    Breaker(Option<BreakerPause>),
     /// New credit has found no record, if [`StreamOptions::credit_limits`] requests that.
     Empty,
     /// Whether the scan is complete and has found no record for the worker, if [`StreamOptions::report_idle`] requests
@@ -111,6 +114,8 @@ pub struct Receiver {
     created_group: bool,
     /// The policy and settings that were last reported to the worker.
     reported: Mutex<Option<(Policy, Settings)>>,
+    /// The number of the latest open breaker that was reported, and whether the worker was to receive only probes.
+    reported_breaker: Mutex<(u64, bool)>,
     /// Whether the worker regards the stream as idle.
     is_idle: watch::Sender<bool>,
     /// The worker has been without credit since it last received records or [`Event::Empty`].
@@ -191,6 +196,7 @@ impl Receiver {
             lost: Mutex::default(),
             created_group: false,
             reported: Mutex::default(),
+            reported_breaker: Mutex::default(),
             is_idle: watch::Sender::new(false),
             had_no_credit: AtomicBool::new(true),
         }
@@ -320,6 +326,10 @@ impl Receiver {
             if !cancelled.is_empty() {
                 return Ok(Event::Cancelled(cancelled));
             }
+            if let Some((number, pause)) = self.unreported_breaker() {
+                *self.reported_breaker.lock() = (number, pause.is_some());
+                return Ok(Event::Breaker(pause));
+            }
             if !is_hungry {
                 tokio::select! {
                     biased;
@@ -329,6 +339,7 @@ impl Receiver {
                 continue;
             }
             let (mut reset, scans) = (self.is_idle.subscribe(), self.scan_positions());
+            let until_probe = watch.until_probe(self.worker.holder);
             match self.take(first.take(), room, None).await {
                 Ok(records) if records.is_empty() => {
                     if self.options.credit_limits && self.had_no_credit.swap(false, Ordering::Relaxed) {
@@ -341,7 +352,7 @@ impl Receiver {
                             return Ok(Event::Idle(is_idle));
                         }
                     }
-                    let timeout = self.outranked_backoff().unwrap_or(POLL_INTERVAL);
+                    let timeout = self.outranked_backoff().unwrap_or(POLL_INTERVAL).min(until_probe);
                     tokio::select! {
                         biased;
                         woken = watch.changed(timeout, self.as_waiting(room)) => first = woken,
@@ -365,15 +376,14 @@ impl Receiver {
     /// `None` if the worker may be unable to take a new record.
     fn as_waiting(&self, room: Room) -> Option<WaitingStream> {
         let is_free = !self.worker.is_share_consumer
-            && self.options.probe.is_none()
             && self.outranked_backoff().is_none()
             && !self.is_suspended()
             && self.queues.iter().all(|queue| !queue.table().holdings(self.worker.holder).1);
         is_free.then(|| WaitingStream { worker: self.worker.clone(), credit: room.records.min(RECORDS_MAX) })
     }
 
-    /// Returns after a change that wakes no waiting stream, such as a shutdown, revoked access, or the end of a tenant's
-    /// backoff. These checks cost much less than a request for records.
+    /// Returns after a change that wakes no waiting stream, such as a shutdown or revoked access. These checks cost much
+    /// less than a request for records.
     async fn until_outdated(&self, has_credit: bool) {
         let has_changed = |queue: &Arc<QueuePartition>| {
             !self.serves(queue)
@@ -386,6 +396,7 @@ impl Receiver {
                 || self.manager.recheck(&self.context).is_err()
                 || self.is_suspended()
                 || self.unreported_group().is_some()
+                || self.unreported_breaker().is_some()
                 || self.queues.iter().any(has_changed)
             {
                 return;
@@ -442,6 +453,16 @@ impl Receiver {
         let (policy, settings) = self.unreported_group()?;
         let is_first = self.reported.lock().replace((policy.clone(), settings.clone())).is_none();
         Some(Event::Group { created: is_first && self.created_group, policy, settings })
+    }
+
+    /// The state of the worker's breakers, if it has changed. It follows a delivery in progress, so that the worker releases
+    /// those jobs too.
+    fn unreported_breaker(&self) -> Option<(u64, Option<BreakerPause>)> {
+        let queue = self.queues.first().filter(|_| self.options.report_breaker)?;
+        let (number, pause) = queue.table().breaker_report(self.worker.holder, self.options.side);
+        let (reported, was_open) = *self.reported_breaker.lock();
+        let is_delivering = !self.offer.try_lock().is_ok_and(|offer| offer.is_none());
+        (!is_delivering && (number > reported || pause.is_some() != was_open)).then_some((number, pause))
     }
 
     /// Those of one partition, which fit in a response.

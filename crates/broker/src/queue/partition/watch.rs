@@ -6,6 +6,7 @@
 use super::QueuePartition;
 use crate::queue::state::Version;
 use crate::queue::state::ahead::WaitingStream;
+use crate::queue::table::Holder;
 use crate::queue::types::request::Side;
 use flotilla_raft::Leadership;
 use futures::future::select_all;
@@ -28,6 +29,7 @@ struct Changes {
     side: Side,
     leadership: watch::Receiver<Leadership>,
     all: watch::Receiver<u64>,
+    breakers: watch::Receiver<()>,
 }
 
 impl Watch {
@@ -38,8 +40,17 @@ impl Watch {
             side,
             leadership: queue.shard.watch_leadership(),
             all: queue.all.subscribe(),
+            breakers: queue.table().breakers().subscribe(),
         };
         Self(queues.iter().map(changes).collect())
+    }
+
+    /// The time until a circuit breaker allows a worker another probe. Call it before checking for records, so that no
+    /// pause ends in between.
+    pub fn until_probe(&self, holder: Holder) -> Duration {
+        let left =
+            |Changes { queue, side, .. }: &Changes| queue.table().until_probe(holder, *side, queue.now());
+        self.0.iter().filter_map(left).min().unwrap_or(Duration::MAX)
     }
 
     /// Returns when a record may be available, on any change unrelated to records, or after `timeout`. The worker must
@@ -71,6 +82,7 @@ impl Changes {
         tokio::select! {
             _ = self.leadership.changed() => {}
             _ = self.all.changed() => {}
+            _ = self.breakers.changed() => {}
         }
     }
 }

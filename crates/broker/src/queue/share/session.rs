@@ -331,7 +331,11 @@ impl ShareSession {
                 match self.receiver.next(room).await? {
                     Event::Records(deliveries) => return Ok(deliveries),
                     Event::Lost(ids) => self.remove_lost(&ids),
-                    Event::Cancelled(_) | Event::Empty | Event::Idle(_) | Event::Group { .. } => {}
+                    Event::Cancelled(_)
+                    | Event::Breaker(_)
+                    | Event::Empty
+                    | Event::Idle(_)
+                    | Event::Group { .. } => {}
                 }
             }
         };

@@ -44,7 +44,7 @@ impl State {
         // An open transaction withholds the records after it.
         if !is_open
             || self.replica.version().end != end
-            || !self.table.would_deliver(worker.holder, (end, records), is_empty)
+            || !self.table.would_deliver(worker.holder, (end, records), is_empty, now)
         {
             return None;
         }

@@ -5,7 +5,7 @@ use super::results::FailedAttempt;
 use super::{State, reads::in_cluster_time};
 use crate::queue::types::request::Side;
 use crate::queue::types::run::Name;
-use flotilla_machine::queue::{End, Record, Refusal, Settled, Settlement, is_crash};
+use flotilla_machine::queue::{End, Record, Refusal, Settled, Settlement};
 use flotilla_types::{Offset, PartitionId, TimestampMs};
 
 impl State {
@@ -19,7 +19,12 @@ impl State {
         let (now, ahead) = (self.now, self.replica.log_time_ahead(self.now));
         let (mut outcomes, mut completed) = (Vec::new(), 0);
         for (settlement, result) in settlements.iter().zip(settled) {
-            if let (Settlement::End { offset, since, how }, Ok(_)) = (settlement, result) {
+            if let (Settlement::End { offset, since, how }, Ok(settled)) = (settlement, result) {
+                // Only a cancelled job is done after a failure.
+                let has_failed = matches!(how, End::Failed { .. }) && *settled != Settled::Done;
+                if has_failed || *how == End::Acknowledged {
+                    self.table.record_result((*offset, *since), has_failed, now);
+                }
                 outcomes.extend(self.count((*offset, *since), how));
                 completed += u64::from(*how == End::Acknowledged);
                 if let Some(reason) = how.failure() {
@@ -46,11 +51,6 @@ impl State {
     fn count(&mut self, name: Name, how: &End) -> Option<(Side, &'static str)> {
         self.history.record(name, how, self.limits.fates);
         self.attempts.record(how, self.now);
-        match how {
-            End::Acknowledged => self.table.record_result(name, false, self.now),
-            End::Failed { reason, .. } if !is_crash(reason) => self.table.record_result(name, true, self.now),
-            _ => {}
-        }
         self.table.settings().canary?;
         let (lease, _) = self.table.lease(name.0).filter(|(_, since)| *since == name.1)?;
         let (side, elapsed_ms) =

@@ -5,7 +5,7 @@
 use super::State;
 use super::decisions::dead;
 use super::positions::Relocation;
-use crate::queue::table::{Admission, Class, Query, Source, WINDOW};
+use crate::queue::table::{Admission, Class, Gate, Query, Source, WINDOW};
 use crate::queue::types::error::Error;
 use crate::queue::types::request::Side;
 use crate::queue::types::run::{Name, Run};
@@ -216,7 +216,7 @@ impl State {
         // A backlog with few keys never has enough ready records, and the search for other keys must not delay them.
         // On a full disk, no more is parked than the workers need.
         let may_stop = (has_blocked && scans > 0) || (reads_ahead && fill.is_disk_full);
-        let is_done = is_stuck || (may_stop && table.has_ready(side, now));
+        let is_done = is_stuck || (may_stop && table.has_ready(&Gate::default(), side, now));
         let may_scan = !is_done && (is_burst || (scans == 0 && may_read) || (scans < SCANS_MAX && has_time));
         let is_held = !is_stuck && (due.is_some() || (!may_scan && !is_done && behind > 0));
         match self.table.next_source((side, wanted), may_scan) {
@@ -244,7 +244,7 @@ impl State {
         if let Some(urgent) = self.table.urgent_range() {
             return Some(self.read_deferred(urgent, Defer::All));
         }
-        let next = self.table.top_priority(None, side, self.now);
+        let next = self.table.next_priority(&Gate::default(), side, self.now);
         let may_wait = next > self.table.deferred.top_priority() || self.limits.is_sweeping || is_disk_full;
         (next.is_none() || !may_wait).then(|| self.read_deferred(range, Defer::Delayed))
     }
@@ -338,7 +338,7 @@ impl State {
             Chore::Expiries => self.take_expired()?,
             Chore::Bury => table.may_have_expired(now).then_some(Step::Bury),
             Chore::Park => table.has_outgoing(now).then_some(Step::Park { is_forced: false }),
-            Chore::Keys => match table.key_source() {
+            Chore::Keys => match table.key_source().or_else(|| table.lines_for_depth()) {
                 // The rows must include the outgoing records.
                 Some(_) if table.has_outgoing(now) => Some(Step::Park { is_forced: true }),
                 Some(source) => Some(Step::from(source)),

@@ -117,17 +117,14 @@ impl Table {
 
     /// Registers a worker's stream, which replaces its previous one.
     pub fn join(&mut self, holder: Holder, number: u64, options: StreamOptions, now: TimestampMs) {
-        self.close_stream(holder);
-        let breakers =
-            self.take_breakers(holder).filter(|_| options.tenant_breaker.is_some()).unwrap_or_default();
         let (lost, cancelled) = Default::default();
-        self.streams.insert(holder, Stream { number, options, polled_at: now, breakers, lost, cancelled });
+        self.streams.insert(holder, Stream { number, options, polled_at: now, lost, cancelled });
     }
 
     /// Unregisters a worker's stream. Its leases remain valid.
     pub fn leave(&mut self, holder: Holder, number: u64) {
         if self.is_latest(holder, number) {
-            self.close_stream(holder);
+            self.streams.remove(&holder);
             for lane in &mut self.lanes {
                 lane.reserved.take_if(|reserved| *reserved == holder);
             }

@@ -1,6 +1,7 @@
 //! The order in which ready records are delivered: log order, or by priority and tenant.
 
 use super::Table;
+use super::pick::PROBE_WINDOW;
 use crate::queue::types::obstacle::Obstacle;
 use crate::queue::types::request::Side;
 use flotilla_types::Offset;
@@ -20,7 +21,7 @@ impl Table {
             |side: Side| !self.lane(side).is_empty() && self.ready(side, BTreeSet::new()).next().is_none();
         if self.tenant_max().is_some() && Side::BOTH.into_iter().any(is_limited) {
             Some(Obstacle::TenantLimit)
-        } else if let tenants @ 1.. = self.failing_tenants() as u64 {
+        } else if let tenants @ 1.. = self.open_breakers().tenants {
             Some(Obstacle::FailingTenants { tenants })
         } else if !self.held_alone.is_empty() || self.lanes.iter().any(|lane| !lane.alone.is_empty()) {
             Some(Obstacle::Isolation)
@@ -40,7 +41,7 @@ impl Table {
             .parked_priority(|tenant| self.leases_of(*tenant) < limit && !paused.contains(tenant))
             .max(self.deferred.top_priority())
             .unwrap_or(0);
-        let ranked = self.lane(side).ranking.walk(limit, paused).take(super::PROBE_WINDOW);
+        let ranked = self.lane(side).ranking.walk(limit, paused).take(PROBE_WINDOW);
         Box::new(ranked.take_while(move |(class, _)| class.priority >= lowest).map(|(_, offset)| offset))
     }
 
@@ -80,7 +81,7 @@ impl Table {
         self.lanes.iter_mut().for_each(|lane| lane.ranking.set_leases(tenant, leases));
     }
 
-    fn tenant_max(&self) -> Option<u32> {
+    pub(super) fn tenant_max(&self) -> Option<u32> {
         self.settings.max_in_flight_per_tenant.filter(|_| self.settings.fair_by.is_some() && self.is_ranked())
     }
 }

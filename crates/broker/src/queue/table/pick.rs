@@ -1,8 +1,9 @@
 //! Chooses the records for a worker and leases them. Deliveries, probes, isolation and the comparison of partitions all
 //! follow one order, that of [`Table::candidates`].
 
-use super::{Class, Entry, Holder, Lease, NO_STREAM, State, Table};
-use crate::queue::types::request::{Probe, Side, StreamOptions};
+use super::breakers::Allowed;
+use super::{Class, Entry, Gate, Holder, Lease, NO_STREAM, State, Stream, Table};
+use crate::queue::types::request::{Side, StreamOptions};
 use flotilla_machine::queue::Settings;
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
@@ -14,7 +15,7 @@ const PICKED_MAX: usize = 2_000;
 /// The backoff before an expired record is picked again, in case it could not be dead-lettered.
 pub(super) const EXPIRED_BACKOFF_MS: i64 = 1_000;
 /// The number of ready records among which a probe is chosen.
-pub(in crate::queue) const PROBE_WINDOW: usize = 10_000;
+pub(super) const PROBE_WINDOW: usize = 10_000;
 /// Other partitions stop deferring to a stream that has requested no records for this long, unless its worker moves its
 /// credit between its streams.
 const POLLED_MS: u64 = 10_000;
@@ -59,7 +60,8 @@ impl Table {
         let mut picked = Picked::default();
         self.lanes[acquire.options.side as usize].reserved.take_if(|reserved| *reserved == acquire.holder);
         let has_one_attempt = self.limits().attempts == 1;
-        let selected = self.select(acquire, now);
+        let gate = self.gate_for(acquire, now);
+        let selected = self.select(acquire, &gate, now);
         self.record_batch(&selected);
         for offset in selected {
             let Some(Entry { since, failures, returns, fields, .. }) = self.entries.get(&offset).copied()
@@ -73,17 +75,16 @@ impl Table {
                 picked.expired.push((offset, since));
                 continue;
             }
+            let Class { tenant, priority } = Class::of(&fields);
+            let is_probe = gate.of(tenant) < Allowed::All;
+            if is_probe && !self.start_probe(offset, acquire.holder, acquire.options.side, now) {
+                continue;
+            }
             // Confirmation costs a round trip, so a first attempt requires it only if it is also the last.
             let confirm_start = acquire.options.confirms_start && (failures > 0 || has_one_attempt);
             let (side, lease) = (Some(acquire.options.side), Lease::new(acquire.holder, until, now));
             let lease = Lease { is_unconfirmed: confirm_start, side, ..lease };
             self.set(offset, State::Leased(lease));
-            let Class { tenant, priority } = Class::of(&fields);
-            if acquire.options.probe.is_some() || self.is_breaker_open(acquire.holder, tenant) {
-                self.probes = self.probes.wrapping_add(1);
-                self.record_probe(acquire.holder, tenant, now);
-            }
-
             picked.records.push(Assignment {
                 offset,
                 since,
@@ -111,7 +112,13 @@ impl Table {
 
     /// Whether a stream would receive any new records without a delay at once, if they start at `end`. `is_empty` is true
     /// if the group has no unsettled record.
-    pub fn would_deliver(&self, holder: Holder, (end, records): (Offset, usize), is_empty: bool) -> bool {
+    pub fn would_deliver(
+        &self,
+        holder: Holder,
+        (end, records): (Offset, usize),
+        is_empty: bool,
+        now: TimestampMs,
+    ) -> bool {
         let Settings { filter, max_rate, canary, max_in_flight_per_tenant, .. } = &self.settings;
         let is_selective = filter.is_some() || max_rate.is_some() || canary.is_some();
         let depends_on_others =
@@ -122,72 +129,75 @@ impl Table {
             && self.limits().attempts > 1
             && self.leases.len() + records <= self.policy.max_in_flight as usize
             && !self.may_have_records(end)
-            && self.streams.get(&holder).is_some_and(|stream| stream.breakers.0.is_empty())
+            && self.has_stream(holder)
+            && self.gate(holder, Side::Stable, now) == Gate::default()
     }
 
     /// The number of records that `pick` would lease.
     pub fn demand(&self, acquire: &Acquire, now: TimestampMs) -> usize {
-        self.select(acquire, now)
+        self.select(acquire, &self.gate_for(acquire, now), now)
             .into_iter()
             .filter(|offset| self.entries.get(offset).is_some_and(|of| !of.is_expired(now)))
             .count()
     }
 
-    /// The ready records that a worker may receive, best first.
-    pub(super) fn candidates(
-        &self,
-        holder: Holder,
-        side: Side,
-        now: TimestampMs,
-    ) -> impl Iterator<Item = (Offset, &Entry)> {
-        self.candidates_except(self.paused_tenants(holder, now), side, now)
+    fn gate_for(&self, acquire: &Acquire, now: TimestampMs) -> Gate {
+        let mut gate = self.gate(acquire.holder, acquire.options.side, now);
+        gate.tenants.extend(acquire.left_out.iter().map(|tenant| (*tenant, Allowed::Nothing)));
+        gate
     }
 
-    fn candidates_except(
-        &self,
-        tenants: BTreeSet<u64>,
+    /// The ready records that a worker may receive, best first.
+    pub(super) fn candidates<'a>(
+        &'a self,
+        gate: &'a Gate,
         side: Side,
         now: TimestampMs,
-    ) -> impl Iterator<Item = (Offset, &Entry)> {
-        // A lower priority must not overtake a ranked job that waits for the scan.
-        let ready =
-            self.ready(side, tenants).take_while(|offset| !self.is_ranked() || *offset < self.unread_from);
-        let is_early = move |offset, entry: &Entry| match self.policy.order_by_key {
+    ) -> impl Iterator<Item = (Offset, &'a Entry)> {
+        let ready = self.ready(side, gate.paused_tenants()).take_while(move |offset| self.has_rank(*offset));
+        ready
+            .chain(self.overdue_for(side, now))
+            .take_while(move |_| gate.all > Allowed::Nothing)
+            .filter_map(move |offset| Some((offset, self.unless_early(offset)?)))
+            .filter(move |(_, entry)| gate.of(entry.fields.tenant).admits(entry.failures))
+    }
+
+    /// A lower priority must not overtake a ranked job that waits for the scan.
+    fn has_rank(&self, offset: Offset) -> bool {
+        !self.is_ranked() || offset < self.unread_from
+    }
+
+    /// A ready record, unless an earlier one that the table lacks may have to precede it.
+    fn unless_early(&self, offset: Offset) -> Option<&Entry> {
+        let entry = self.entries.get(&offset)?;
+        let is_early = match self.policy.order_by_key {
             // A replayed record may have the key of a later one that is leased.
             true if self.has_unknown_keys() && entry.since > LogIndex(0) && entry.returns == 0 => true,
-            true => self.follows_deferred(offset, &entry.fields),
+            true => offset >= self.unread_from || self.follows_deferred(offset, &entry.fields),
             false => {
                 !self.depends_on_keys() && entry.keeps_order() && self.follows_deferred(offset, &entry.fields)
             }
         };
-        ready.chain(self.overdue_for(side, now)).filter(|offset| self.is_scanned_to(*offset)).filter_map(
-            move |offset| Some((offset, self.entries.get(&offset).filter(|entry| !is_early(offset, entry))?)),
-        )
-    }
-
-    /// Whether the table has the earlier records that could block one.
-    fn is_scanned_to(&self, offset: Offset) -> bool {
-        !self.policy.order_by_key || offset < self.unread_from
+        (!is_early).then_some(entry)
     }
 
     /// Expired records are selected too, but do not count toward the limits.
-    fn select(&self, acquire: &Acquire, now: TimestampMs) -> Vec<Offset> {
-        let Acquire { holder, is_idle, min_priority, .. } = *acquire;
-        let StreamOptions { side, probe, confirms_start, .. } = acquire.options;
+    fn select(&self, acquire: &Acquire, gate: &Gate, now: TimestampMs) -> Vec<Offset> {
+        let Acquire { is_idle, min_priority, .. } = *acquire;
+        let StreamOptions { side, confirms_start, .. } = acquire.options;
         let mut places =
             (self.policy.max_in_flight as usize).saturating_sub(self.leases.len()).min(acquire.records);
         let candidates = || {
-            self.candidates_except(&self.paused_tenants(holder, now) | &acquire.left_out, side, now)
+            self.candidates(gate, side, now)
                 .take_while(move |(_, entry)| entry.fields.priority >= min_priority)
         };
-        if let Some(probe) = probe {
-            let mut window = candidates().take(if is_idle && places > 0 { PROBE_WINDOW } else { 0 });
-            let fresh = window
-                .find(|(_, entry)| entry.is_fresh(now))
-                .and_then(|(_, entry)| self.probe(side, entry.class(), now));
-            if fresh.is_some() || probe == Probe::FreshOnly {
-                return fresh.into_iter().collect();
-            }
+        let mut failures_max = u32::MAX;
+        if gate.is_probing() {
+            let usable = candidates()
+                .take(PROBE_WINDOW)
+                .filter(|(_, entry)| !entry.is_expired(now) && (is_idle || !entry.goes_alone(self.limits())));
+            (places, failures_max) =
+                (places.min(1), usable.map(|(_, entry)| entry.failures).min().unwrap_or(0));
         }
         if self.limits().attempts == 1 && self.limits().isolates() && !confirms_start {
             // A record that only waited at this worker would be dead-lettered if the worker died.
@@ -206,6 +216,7 @@ impl Table {
             }
             let goes_alone = entry.goes_alone(self.limits());
             if (goes_alone && (!is_idle || leased > 0))
+                || entry.failures > failures_max
                 || probed.contains(&class.tenant)
                 || !is_within_limit(&offset)
             {
@@ -215,9 +226,9 @@ impl Table {
             if leased >= places {
                 break;
             }
-            if self.is_breaker_open(holder, class.tenant) {
+            if gate.of(class.tenant) < Allowed::All {
                 probed.insert(class.tenant);
-                offset = self.probe(side, class, now).unwrap_or(offset);
+                offset = self.probe(side, entry, now).unwrap_or(offset);
             }
             selected.push(offset);
             leased = if goes_alone { places } else { leased + 1 };
@@ -225,38 +236,38 @@ impl Table {
         selected
     }
 
-    /// A fresh record of a class. Bad records often come in runs, and the oldest ones have just failed, so successive
-    /// probes take the newest record, then records at other positions.
-    fn probe(&self, side: Side, class: Class, now: TimestampMs) -> Option<Offset> {
+    /// The record that replaces `next` as a probe: one of its class with the fewest failures. Bad records often come in
+    /// runs, so successive probes take the newest one, and then those at other positions.
+    fn probe(&self, side: Side, next: &Entry, now: TimestampMs) -> Option<Offset> {
         /// Positions in quarters of the candidates, from the newest.
         const QUARTERS: [usize; 4] = [0, 2, 1, 3];
         let lane = self.lane(side);
-        let unranked = lane.ready.iter().rev().copied().take_while(|_| !self.is_ranked());
-        let is_fresh = |offset: &Offset| {
-            self.is_scanned_to(*offset) && self.entries.get(offset).is_some_and(|of| of.is_fresh(now))
+        let ranked = lane.ranking.records(next.class()).rev().filter(|offset| self.has_rank(*offset));
+        let unranked = lane.ready.range(..self.held_from()).rev().copied().take_while(|_| !self.is_ranked());
+        let usable = |offset| {
+            let entry = self.unless_early(offset).filter(|of| of.failures <= next.failures)?;
+            (!entry.is_expired(now) && !entry.goes_alone(self.limits())).then_some((entry.failures, offset))
         };
-        let fresh: Vec<Offset> =
-            lane.ranking.records(class).rev().chain(unranked).take(PROBE_WINDOW).filter(is_fresh).collect();
-        fresh.get(fresh.len() * QUARTERS[self.probes % QUARTERS.len()] / QUARTERS.len()).copied()
+        let mut best: Vec<(u32, Offset)> =
+            ranked.chain(unranked).take(PROBE_WINDOW).filter_map(usable).collect();
+        let (fewest, _) = *best.iter().min()?;
+        best.retain(|(failures, _)| *failures == fewest);
+        Some(best[best.len() * QUARTERS[self.probes % QUARTERS.len()] / QUARTERS.len()].1)
     }
 
-    /// The priority of the best record for a worker's stream, or for a pull if there is no `holder`. Isolated records do
-    /// not count, because they may have to wait.
+    /// The priority of the best record for a worker's stream, or for a pull if there is no `holder`.
     pub fn top_priority(&self, holder: Option<Holder>, side: Side, now: TimestampMs) -> Option<u8> {
-        let is_probing = match holder {
-            Some(holder) => self
-                .streams
-                .get(&holder)
-                .filter(|of| of.options.credit_limits || now.abs_diff(of.polled_at) < POLLED_MS)?
-                .options
-                .probe
-                .is_some(),
-            None => false,
-        };
-        let mut entries = self.candidates(holder.unwrap_or(NO_STREAM), side, now).map(|(_, entry)| entry);
-        let best =
-            entries.find(|entry| !entry.goes_alone(self.limits()) && (!is_probing || entry.is_fresh(now)));
-        best.filter(|_| self.has_room()).map(|entry| entry.fields.priority)
+        let is_polled = |of: &Stream| of.options.credit_limits || now.abs_diff(of.polled_at) < POLLED_MS;
+        if holder.is_some_and(|holder| !self.streams.get(&holder).is_some_and(is_polled)) {
+            return None;
+        }
+        self.next_priority(&self.gate(holder.unwrap_or(NO_STREAM), side, now), side, now)
+    }
+
+    /// The priority of the best record that passes a gate. Isolated records do not count, because they may have to wait.
+    pub fn next_priority(&self, gate: &Gate, side: Side, now: TimestampMs) -> Option<u8> {
+        let best = self.candidates(gate, side, now).find(|(_, entry)| !entry.goes_alone(self.limits()));
+        best.filter(|_| self.has_room()).map(|(_, entry)| entry.fields.priority)
     }
 
     /// The priority of the next job, and the tenants of the next `jobs` at that priority.
@@ -268,7 +279,8 @@ impl Table {
         now: TimestampMs,
     ) -> Option<(u8, BTreeSet<u64>)> {
         let priority = self.top_priority(holder, side, now)?;
-        let entries = self.candidates(holder.unwrap_or(NO_STREAM), side, now).map(|(_, entry)| entry);
+        let gate = self.gate(holder.unwrap_or(NO_STREAM), side, now);
+        let entries = self.candidates(&gate, side, now).map(|(_, entry)| entry);
         let next = entries.filter(|entry| !entry.goes_alone(self.limits())).take(jobs).map(Entry::class);
         Some((priority, next.filter(|class| class.priority == priority).map(|class| class.tenant).collect()))
     }
@@ -288,7 +300,8 @@ impl Table {
         if self.lanes.iter().all(|lane| lane.alone.is_empty()) {
             return None;
         }
-        let (_, entry) = self.candidates(holder, side, now).next()?;
+        let gate = self.gate(holder, side, now);
+        let (_, entry) = self.candidates(&gate, side, now).next()?;
         entry.goes_alone(self.limits()).then_some(entry.ready_at)
     }
 
@@ -312,12 +325,5 @@ impl Table {
     pub fn holdings(&self, holder: Holder) -> (usize, bool) {
         let alone = self.held_alone.range((holder, Offset(0))..).next();
         (self.held.get(&holder).map_or(0, BTreeSet::len), alone.is_some_and(|(of, _)| *of == holder))
-    }
-}
-
-impl Entry {
-    /// Whether it can be delivered for its first attempt.
-    fn is_fresh(&self, now: TimestampMs) -> bool {
-        self.failures == 0 && !self.is_expired(now)
     }
 }

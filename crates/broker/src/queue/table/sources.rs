@@ -142,7 +142,7 @@ impl Table {
         Source::Rows(Query::Lines(vec![LineRead { class: PLAIN, from, jobs: self.window }]))
     }
 
-    fn lines_to_count(&self) -> Option<Source> {
+    pub(super) fn lines_to_count(&self) -> Option<Source> {
         let priorities: Vec<_> =
             (0..=PRIORITY_MAX).filter(|at| self.lines(*at).extent == Extent::Unknown).collect();
         (!priorities.is_empty())

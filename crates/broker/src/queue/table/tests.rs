@@ -191,13 +191,9 @@ fn probes_isolation_and_breakers_follow_the_ranking() {
         table
     };
     let probe = StreamOptions { probe: Some(Probe::FreshOnly), ..StreamOptions::default() };
-    assert_eq!(
-        take(
-            &mut ranked(&[(2, 9, 0), (1, 4, 0), (1, 4, 0)]),
-            Acquire { options: probe, ..acquire(1, 1, true) }
-        ),
-        [0]
-    );
+    let mut table = ranked(&[(2, 9, 0), (1, 4, 0), (1, 4, 0)]);
+    table.join(1, 1, probe, NOW);
+    assert_eq!(take(&mut table, acquire(1, 1, true)), [0]);
 
     let mut table = ranked(&[(1, 4, 3), (1, 4, 3), (2, 4, 0)]);
     assert_eq!([1, 2, 3].map(|holder| take(&mut table, acquire(holder, 10, true))), [[0], [2], [1]]);
@@ -211,10 +207,10 @@ fn probes_isolation_and_breakers_follow_the_ranking() {
     let steps: [(i64, bool, &[u64]); 6] = [
         (0, true, &[0, 1]),
         (999, false, &[5]),
-        (1_000, true, &[4]),
-        (2_999, false, &[]),
-        (3_000, false, &[2]),
-        (3_000, false, &[3]),
+        (1_125, true, &[4]),
+        (3_124, false, &[]),
+        (3_375, false, &[2]),
+        (3_375, false, &[3]),
     ];
     for (elapsed, fails, expected) in steps {
         table.leave(1, 1);
@@ -235,11 +231,11 @@ fn probes_isolation_and_breakers_follow_the_ranking() {
 }
 
 #[test]
-fn a_probe_takes_a_record_that_has_not_failed() {
+fn a_probe_takes_a_record_with_the_fewest_failures() {
     // Failures of each record, the kind of probe, and what successive probes get.
     let cases: [(&[u32], Probe, &[u64]); 6] = [
-        (&[1, 1, 0], Probe::FreshFirst, &[2, 0]),
-        (&[3, 0, 1], Probe::FreshFirst, &[1, 0]),
+        (&[1, 2, 0], Probe::FreshFirst, &[2, 0]),
+        (&[3, 0, 1], Probe::FreshFirst, &[1, 2]),
         (&[1, 3], Probe::FreshFirst, &[0, 1]),
         (&[1, 3, 0], Probe::FreshOnly, &[2]),
         (&[1, 3], Probe::FreshOnly, &[]),
@@ -251,11 +247,35 @@ fn a_probe_takes_a_record_that_has_not_failed() {
             table.learn(Offset(offset), Fields::default(), &failed(9, *failures, NOW), NOW);
         }
         let options = StreamOptions { probe: Some(probe), ..StreamOptions::default() };
-        let probing = |holder| Acquire { options, ..acquire(holder, 1, true) };
-        let taken = [take(&mut table, probing(1)), take(&mut table, probing(2))].concat();
+        let probing = |holder| {
+            table.join(holder, 1, options, NOW);
+            take(&mut table, acquire(holder, 1, true))
+        };
+        let taken = [1, 2].map(probing).concat();
         assert_eq!(taken, expected, "{failures:?}, {probe:?}");
         table.check();
     }
+}
+
+#[test]
+fn partitions_share_one_probe_and_each_gets_some() {
+    let breakers = Arc::new(Breakers::default());
+    let mut tables = [1, 2, 3].map(|partition| plain(100).with_breakers(Arc::clone(&breakers), partition));
+    // Fails the jobs that a table delivers now.
+    let fail = |table: &mut Table, now| {
+        let picked = table.pick(&acquire(1, 10, true), at(30), now).records;
+        for Assignment { offset, since, .. } in &picked {
+            table.record_result((*offset, *since), true, now);
+            table.settled(*offset, now);
+        }
+        picked.len()
+    };
+    assert_eq!(fail(&mut tables[0], NOW), 10);
+    let mut probes = [0; 3];
+    for now in (NOW..NOW + 600_000).step_by(100) {
+        (0..3).for_each(|index| probes[index] += fail(&mut tables[index], now));
+    }
+    assert!(probes.iter().all(|count| *count >= 8) && probes.iter().sum::<usize>() <= 63, "{probes:?}");
 }
 
 #[test]

@@ -52,7 +52,7 @@ impl Table {
         (self.window, self.sized_for) = (window, self.sized_for.max(window));
         self.withheld_max = self.policy.max_in_flight as usize;
         if window < self.withheld_max {
-            let failing: usize = self.streams.values().map(|stream| stream.breakers.0.len()).sum();
+            let failing = self.breakers.open_count();
             self.withheld_max = self.withheld_max.min(window + self.leases.len() + failing);
         }
     }

@@ -23,7 +23,7 @@ pub struct Pull {
 }
 
 /// Which workers of a group receive a record. It is also the index in arrays with a value for each side.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Side {
     /// Ordinary workers.
     #[default]
@@ -71,9 +71,9 @@ pub struct StreamOptions {
     pub report_idle: bool,
     /// The stream fails instead of creating the group with the default policy.
     pub require_group: bool,
-    /// The worker tests whether an outage is over.
+    /// The worker has a circuit breaker in its own process, which is testing whether an outage is over.
     pub probe: Option<Probe>,
-    /// Pauses the tenants whose jobs keep failing at this worker.
+    /// Gives the worker and its tenants circuit breakers with these options, instead of those of the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant_breaker: Option<TenantBreaker>,
     /// The worker's side.
@@ -87,9 +87,12 @@ pub struct StreamOptions {
     /// The stream reports the cancellation of leased jobs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub report_cancelled: bool,
+    /// The stream reports the changes of its circuit breakers. With `credit_limits`, the group's apply only if it does.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub report_breaker: bool,
 }
 
-/// The settings of a worker's circuit breaker for each tenant.
+/// The options of a circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantBreaker {
     /// The number of consecutive failures that opens it.
@@ -98,6 +101,15 @@ pub struct TenantBreaker {
     pub pause: Duration,
     /// The longest pause.
     pub pause_max: Duration,
+}
+
+/// An open circuit breaker, as it is reported to a worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BreakerPause {
+    /// The number of consecutive failures.
+    pub failures: u32,
+    /// The pause before a probe.
+    pub pause: Duration,
 }
 
 /// Lets serde omit a field that has its default value.

@@ -31,16 +31,16 @@ pub(in crate::queue) struct JobOptions {
     /// Terminate the jobs that are still running this long after a stop signal, up to 12h [default: no limit]
     #[arg(long, value_name = "TIME", requires = "exec", conflicts_with_all = OTHER_MODES, allow_hyphen_values = true, value_parser = timeout)]
     pub(super) shutdown_timeout: Option<Duration>,
-    /// Number of consecutive failed jobs that opens the circuit breaker, which pauses the worker [default: 10]
+    /// Number of consecutive failed jobs that opens the circuit breaker, which pauses the deliveries [default: 10]
     #[arg(long, value_name = "COUNT", requires = "exec", conflicts_with_all = OTHER_MODES, allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     breaker_failures: Option<u32>,
     /// Initial pause of the circuit breaker, up to 1h. It doubles after each failed probe [default: 1s]
     #[arg(long, value_name = "TIME", requires = "exec", conflicts_with_all = OTHER_MODES, allow_hyphen_values = true, value_parser = delay)]
     breaker_pause: Option<Duration>,
-    /// Maximum pause of the circuit breaker, up to 1h [default: 1m, or the initial pause if that is longer]
+    /// Maximum pause of the circuit breaker, up to 1h [default: 10s, or the initial pause if that is longer]
     #[arg(long, value_name = "TIME", requires = "exec", conflicts_with_all = OTHER_MODES, allow_hyphen_values = true, value_parser = delay)]
     breaker_pause_max: Option<Duration>,
-    /// Disable the circuit breaker
+    /// Exempt this worker from the circuit breaker
     #[arg(long, requires = "exec", conflicts_with_all = ["ack", "reject", "breaker_failures", "breaker_pause", "breaker_pause_max"])]
     no_breaker: bool,
 }
@@ -133,8 +133,8 @@ mod tests {
             let breaker = breaker.map_err(|failed| failed.to_string())?;
             Ok::<_, String>((breaker.failures, breaker.pause.as_millis(), breaker.pause_max.as_millis()))
         };
-        assert_eq!(breaker(""), Ok((10, 1_000, 60_000)));
-        assert_eq!(breaker("--no-breaker"), Ok((0, 1_000, 60_000)));
+        assert_eq!(breaker(""), Ok((10, 1_000, 10_000)));
+        assert_eq!(breaker("--no-breaker"), Ok((0, 1_000, 10_000)));
         assert_eq!(breaker("--breaker-failures 3 --breaker-pause 2m"), Ok((3, 120_000, 120_000)));
         assert_eq!(breaker("--breaker-pause-max 50ms"), Ok((10, 50, 50)));
         assert_eq!(

@@ -36,7 +36,6 @@ fn arrival(number: u64) -> Arrival {
         attempt: 1,
         hand_outs: 1,
         priority: None,
-        tenant: None,
         extend_in: Duration::from_secs(1),
         start: Start::Allowed,
     }
@@ -226,10 +225,9 @@ fn a_stopped_worker_gives_back_what_it_has_not_begun_and_what_still_comes() {
     arrive(&mut leases, 0..2, at(0));
     let begun = leases.begin(1, at(0));
     told(&mut leases, at(0));
-    leases.limit(Some(0), at(0));
+    leases.close(at(0));
     arrive(&mut leases, 2..3, at(0));
     assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 1), (Outcome::Release, 2)], Some(2)));
-    leases.close(at(0));
     arrive(&mut leases, 3..4, at(0));
     ack(&mut leases, &begun[0], at(0));
     assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 3), (Outcome::Ack, 0)], None));
@@ -240,26 +238,40 @@ fn a_stopped_worker_gives_back_what_it_has_not_begun_and_what_still_comes() {
 }
 
 #[test]
-fn a_stopped_worker_takes_credit_back_before_it_gives_records_back_and_then_tries_one() {
+fn a_stopped_worker_takes_credit_back_before_it_gives_records_back() {
     let mut leases = worker(4);
-    leases.limit(Some(0), at(0));
-    assert_eq!(told(&mut leases, at(0)), (vec![], None), "the leader has no credit yet");
-    leases.limit(None, at(0));
     assert_eq!(told(&mut leases, at(0)), (vec![], Some(4)));
     arrive(&mut leases, 0..1, at(0));
-    leases.limit(Some(0), at(0));
+    leases.close(at(0));
     let first = leases.outbox(&key()).next("billing", at(0));
     assert!(
         matches!(first, Some(Request::CreditLimit(limit)) if limit.records == 1),
         "three more could come"
     );
     assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 0)], None));
-    answer(&mut leases, 0, None, at(0));
-    leases.limit(Some(1), at(0));
-    assert_eq!(told(&mut leases, at(0)), (vec![], Some(2)));
-    arrive(&mut leases, 1..2, at(0));
-    leases.limit(Some(0), at(0));
-    assert_eq!(told(&mut leases, at(0)), (vec![(Outcome::Release, 1)], None), "all credit is used up");
+}
+
+#[test]
+fn a_worker_whose_handlers_keep_failing_prefetches_nothing_until_one_succeeds() {
+    let mut leases = quick_worker(1);
+    arrive(&mut leases, 0..50, at(0));
+    while let Some(begun) = leases.begin(1, at(0)).pop() {
+        let failure = leases.settlement(&begun.lease.id, &key(), Ending::new(Outcome::Retry), at(0));
+        assert!(leases.settle(failure, at(0)).is_none());
+    }
+    let expected =
+        (0..50).map(|number| (if number < 10 { Outcome::Retry } else { Outcome::Release }, number));
+    assert_eq!(told(&mut leases, at(0)).0, expected.collect::<Vec<_>>());
+    for number in 0..50 {
+        answer(&mut leases, number, None, at(0));
+    }
+    assert_eq!(told(&mut leases, at(0)), (vec![], Some(51)), "one job for the free slot");
+    arrive(&mut leases, 50..51, at(0));
+    let probe = leases.begin(1, at(0));
+    ack(&mut leases, &probe[0], at(0));
+    told(&mut leases, at(0));
+    answer(&mut leases, 50, None, at(0));
+    assert!(told(&mut leases, at(0)).1 > Some(100));
 }
 
 #[test]

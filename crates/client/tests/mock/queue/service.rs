@@ -28,8 +28,8 @@ struct Session {
     partition: i32,
     number: usize,
     member: String,
-    probe: v1::receive_request::Probe,
-    tenant: Option<u64>,
+    /// What the stream has last reported.
+    is_breaker_open: bool,
     /// The number of records that the stream has delivered, and the number that it may.
     delivered: i64,
     limit: i64,
@@ -46,9 +46,14 @@ impl Session {
 
     /// Hands out what there is credit for, as long as this node leads.
     async fn hand_out(&mut self) -> Result<(), Status> {
-        let credit = self.limit - self.delivered;
+        let open = self.cluster.queue.lock().is_breaker_open;
+        if std::mem::replace(&mut self.is_breaker_open, open) != open {
+            self.tell(Tells::Breaker(v1::receive_response::Breaker { open, failures: 10, pause: None }))
+                .await?;
+        }
+        let credit = if open { 0 } else { self.limit - self.delivered };
         let is_new_credit = std::mem::replace(&mut self.had_no_credit, credit <= 0) && credit > 0;
-        let (mut deliveries, lost) = {
+        let (deliveries, lost) = {
             let partitions = self.cluster.partitions.lock();
             let log = &partitions[self.partition as usize];
             if log.leader != Some(self.node) {
@@ -59,13 +64,12 @@ impl Session {
                 return Err(Status::cancelled("the member has opened another stream"));
             }
             let lost = queue.lost(&self.member);
-            (queue.hand_out(self.partition, log, (&self.member, self.probe), credit), lost)
+            (queue.hand_out(self.partition, log, &self.member, credit), lost)
         };
         if !lost.is_empty() {
             self.tell(Tells::LeaseLost(v1::LeaseLost { delivery_ids: lost })).await?;
         }
         if !deliveries.is_empty() {
-            deliveries.iter_mut().for_each(|delivery| delivery.tenant = self.tenant);
             self.delivered += deliveries.len() as i64;
             self.had_no_credit = self.delivered >= self.limit;
             self.tell(Tells::Deliveries(v1::Deliveries { deliveries })).await?;
@@ -118,8 +122,6 @@ async fn serve(
     }
     let (partition, member) = (open.partitions[0].partition, open.member_id.clone());
     let limit = open.credit.map_or(0, |credit| credit.records);
-    let probe = open.probe();
-    let tenant = (open.tenant_breaker.is_some() && cluster.queue.lock().has_tenants).then_some(7);
     let (number, state) = {
         let mut queue = cluster.queue.lock();
         let created = queue.group(&open.group_id).is_none();
@@ -130,7 +132,6 @@ async fn serve(
         let state = open.report_group.then_some(v1::receive_response::GroupState {
             created,
             custom_policy,
-            fair_by: if queue.has_tenants { "key".to_owned() } else { String::new() },
             ..Default::default()
         });
         (queue.open(open), state)
@@ -141,8 +142,7 @@ async fn serve(
         partition,
         number,
         member,
-        probe,
-        tenant,
+        is_breaker_open: false,
         delivered: 0,
         limit,
         had_no_credit: true,

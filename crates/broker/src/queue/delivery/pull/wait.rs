@@ -3,9 +3,10 @@
 use crate::forward::{Component, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::partition::watch::{CHECK_INTERVAL, Watch};
+use crate::queue::table::NO_STREAM;
 use crate::queue::types::error::Error;
 use crate::queue::types::request::{Pull, Side, is_default};
-use flotilla_types::{GroupId, NodeId, ShardId};
+use flotilla_types::{GroupId, NodeId, ShardId, TopicName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,17 +34,23 @@ declare_request! {
 
 impl QueueManager {
     /// Returns the leader that may have a record, or `None` if the caller has to query all of them.
-    pub(super) async fn wait_in_line(self: &Arc<Self>, pull: &Pull, timeout: Duration) -> Option<NodeId> {
+    pub(super) async fn wait_in_line(
+        self: &Arc<Self>,
+        pull: &Pull,
+        topics: &BTreeSet<&TopicName>,
+        timeout: Duration,
+    ) -> Option<NodeId> {
         self.metrics.queue_waiting.inc();
         let _counted = scopeguard::guard((), |()| _ = self.metrics.queue_waiting.dec());
-        let line = self.local.pull_lines.join((pull.group.clone(), pull.topic.clone(), pull.side as usize));
+        let names = topics.iter().copied().cloned().collect();
+        let line = self.local.pull_lines.join((pull.group.clone(), names, pull.side as usize));
         let poll = |node, shards| {
             let wait = Wait { group: pull.group.clone(), shards, max_wait: WAIT_MAX, side: pull.side };
             Arc::clone(self).poll_leader(node, wait)
         };
         let woken = async {
             let mut polls = line.lock().await;
-            let leaders = self.leaders_of(&BTreeSet::from([&pull.topic])).ok()?;
+            let leaders = self.leaders_of(topics).ok()?;
             let node = polls.next(leaders, &self.runtime, poll).await;
             if node.is_none() {
                 tokio::time::sleep(BACKOFF).await;
@@ -83,6 +90,7 @@ impl QueueManager {
         let mut first = None;
         loop {
             let watch = Watch::new(&queues, side);
+            let until_probe = watch.until_probe(NO_STREAM);
             for queue in &queues {
                 queue.check_led()?;
                 if !queue.lock().is_idle(CHECK_INTERVAL) && self.has_records(queue, side, false).await? {
@@ -94,7 +102,7 @@ impl QueueManager {
             if left.is_zero() || self.is_draining() {
                 return Ok(());
             }
-            first = watch.changed(left, None).await;
+            first = watch.changed(left.min(until_probe), None).await;
         }
     }
 }
