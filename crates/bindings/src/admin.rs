@@ -7,6 +7,7 @@ mod existing;
 mod jobs;
 mod queues;
 mod schedules;
+mod scope;
 mod topics;
 
 pub(crate) use backlog::unsettled;
@@ -46,6 +47,7 @@ pub(crate) async fn call(session: &Session, method: &str, args: &Args) -> Result
         "purge_dead_letters" => dead_letters::remove(session, args, false).await,
         "get_job" => jobs::get(session, args).await,
         "retry_job" => jobs::retry(session, args).await,
+        "wait_jobs" => jobs::wait(session, args).await,
         "list_jobs" => jobs::list(session, args).await,
         "cancel_jobs" => jobs::cancel(session, args).await,
         "reschedule_jobs" => jobs::reschedule(session, args).await,
@@ -63,13 +65,6 @@ async fn connect(session: &Session) -> Result<Admin> {
     Ok(session.client().await?.admin().without_capacity_retries())
 }
 
-/// Also fails if the topic does not exist, which a node would report as an empty result or a transient error.
-async fn connect_to(session: &Session, topic: &str) -> Result<Admin> {
-    let admin = connect(session).await?;
-    admin.cached_partition_count(topic).await?;
-    Ok(admin)
-}
-
 fn is_given(args: &Args, name: &str) -> bool {
     matches!(args.nullable(name, |_| Ok(())), Ok(Some(_)))
 }
@@ -77,12 +72,6 @@ fn is_given(args: &Args, name: &str) -> bool {
 /// Reads a setting that cannot be null, because a caller would expect null to reset it.
 fn given<T>(args: &Args, name: &str, read: impl FnOnce(Arg) -> Result<T>) -> Result<Option<T>> {
     is_given(args, name).then(|| args.required(name, read)).transpose()
-}
-
-/// The arguments `group` and `topic`.
-fn group_and_topic(args: &Args) -> Result<(String, String)> {
-    let topic = args.required("topic", |arg| arg.topic())?;
-    Ok((args.queue_group(std::slice::from_ref(&topic))?, topic))
 }
 
 /// Repeats a call until the client's timeout, after failures that the Rust client does not retry.

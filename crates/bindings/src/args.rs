@@ -121,7 +121,12 @@ impl Args {
         })
     }
 
-    /// The argument `group`, whose default is the name of the only topic.
+    /// Whether `topics` is the name of a queue, because there is no `group`.
+    pub(crate) fn is_queue_name(&self) -> Result<bool> {
+        Ok(self.optional("group", |_| Ok(()))?.is_none())
+    }
+
+    /// The argument `group`, whose default is the only name in `topics`.
     pub(crate) fn queue_group(&self, topics: &[String]) -> Result<String> {
         self.required("group", |arg| match topics {
             _ if !arg.is_null() => arg.id(),

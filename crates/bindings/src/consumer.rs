@@ -6,8 +6,9 @@ use crate::args::{Arg, Args, DAY, MILLISECOND, SECOND};
 use crate::exclusive::Exclusive;
 use crate::failure::{Failure, Result};
 use crate::runtime::{Object, Task, spawn};
+use crate::schemas::needs;
 use crate::session::Session;
-use crate::source::{self, LastPoll, Position, Source};
+use crate::source::{self, LastPoll, Position, Source, Start};
 use crate::value::Value;
 use flotilla_client::groups::{CommitOffset, OffsetReset, TopicPartition};
 use flotilla_client::{
@@ -141,6 +142,8 @@ impl Consumer {
                         && error.metadata().contains_key("partition") => {}
                 Err(error) => return Err(source::explain(error, args)),
                 Ok(records) => {
+                    let unread = || self.unread(source::starts(&records));
+                    self.session.prepare_or_undo(needs(&records), unread).await?;
                     self.polls.store(2.min(self.polls.load(Ordering::Relaxed) + 1), Ordering::Relaxed);
                     return self.last_poll.set(args, records);
                 }
@@ -148,12 +151,11 @@ impl Consumer {
         }
     }
 
-    fn unread(&self, args: &Args) -> Result<()> {
-        let Some((member, _)) = self.started.get() else { return Ok(()) };
-        for (topic, partition, offset) in self.last_poll.take(args)? {
+    fn unread(&self, starts: Vec<Start>) {
+        let Some((member, _)) = self.started.get() else { return };
+        for (topic, partition, offset) in starts {
             let _ = member.seek(topic.as_str(), partition, client::Position::Offset(offset));
         }
-        Ok(())
     }
 
     /// `offsets` has pairs of a partition and an offset. A callback of `close` passes `processed_only`.
@@ -322,10 +324,11 @@ async fn report_deleted_topics(client: Client, group: String, topics: Vec<String
 
 impl Source for Consumer {
     fn try_next(&self) -> Option<ConsumedRecord> {
-        let record = self
-            .rebalances
-            .is_empty()
-            .then(|| self.consumer.with(|consumer| consumer.as_mut()?.try_next()))??;
+        let next = |consumer: &mut Option<GroupConsumer>| {
+            let consumer = consumer.as_mut()?;
+            self.session.schemas.is_ready(consumer.buffered().first()?).then(|| consumer.try_next())?
+        };
+        let record = self.rebalances.is_empty().then(|| self.consumer.with(next))??;
         self.polls.store(2, Ordering::Relaxed);
         Some(record)
     }
@@ -341,7 +344,7 @@ impl Object for Consumer {
             Ok(match method.as_str() {
                 "open" => self.open().await.map(drop)?.into(),
                 "poll" => self.poll(&args).await?,
-                "unread" => self.unread(&args)?.into(),
+                "unread" => self.unread(self.last_poll.take(&args)?).into(),
                 "rebalanced" => {
                     self.rebalances.complete(args.flag("failed")?, |revoked| self.discard(revoked)).into()
                 }

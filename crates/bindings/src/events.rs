@@ -24,7 +24,7 @@ pub enum Event {
     Log { severity: Severity, message: String },
     /// A finished `send` span, which the application's tracer must record.
     Span(Value),
-    /// `kind` is `settled`, `timed_out` or `empty`, for the worker that was created with this `id`.
+    /// `kind` is `settled`, `timed_out` or `ended`, for the worker that was created with this `id`.
     Notice { id: i64, kind: &'static str, delivery_id: Value, error: Value },
 }
 

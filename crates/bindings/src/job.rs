@@ -3,6 +3,7 @@
 use crate::args::{Arg, Args, DAY};
 use crate::failure::{Failure, Result};
 use crate::runtime::{Object, Task};
+use crate::schemas::needs;
 use crate::session::Session;
 use crate::value::Value;
 use flotilla_client::queue::{HandlerError, LeaseHandle, QueueBuilder, QueueHandle};
@@ -75,7 +76,8 @@ pub(crate) fn outcome(args: &Args) -> Result<Result<(), HandlerError>> {
 pub(crate) struct Member {
     pub(crate) session: Arc<Session>,
     pub(crate) group: String,
-    pub(crate) topics: Vec<String>,
+    /// `None` for the topics of the queue.
+    topics: Option<Vec<String>>,
     pub(crate) options: QueueOptions,
     filter: Option<Filter>,
     is_canary: bool,
@@ -91,7 +93,7 @@ impl Member {
         Ok(Self {
             session,
             group: args.queue_group(&topics)?,
-            topics,
+            topics: (!args.is_queue_name()?).then_some(topics),
             options: QueueOptions {
                 lease,
                 close_timeout: Duration::from_secs(10),
@@ -115,7 +117,8 @@ impl Member {
         start: impl FnOnce(QueueBuilder) -> Result<QueueConsumer>,
     ) -> Result<&QueueHandle> {
         let join = async || {
-            let builder = self.session.client().await?.queue(&self.group).topics(&self.topics);
+            let builder = self.session.client().await?.queue(&self.group);
+            let builder = self.topics.iter().fold(builder, |builder, topics| builder.topics(topics));
             let builder = self.filter.iter().fold(builder, |builder, filter| builder.filter(filter.clone()));
             Ok(self
                 .consumer
@@ -127,6 +130,15 @@ impl Member {
             Some(handle) => Ok(handle),
             None => Box::pin(self.handle.get_or_try_init(join)).await,
         }
+    }
+
+    /// Fetches the schemas of jobs that the application is about to receive. If the call is cancelled, they are released.
+    pub(crate) async fn prepare(&self, jobs: &[(ConsumedRecord, LeaseHandle)]) -> Result<()> {
+        let needs = needs(jobs.iter().map(|(record, _)| record));
+        let release = || {
+            jobs.iter().for_each(|(_, lease)| drop(lease.settle(Err(HandlerError::release_unprocessed()))))
+        };
+        self.session.prepare_or_undo(needs, release).await
     }
 
     /// Returns `None` once the member is stopped.

@@ -21,7 +21,8 @@ const TIMESTAMP_MAX: i64 = 253_402_300_799_999;
 
 /// A producer or a transaction.
 pub trait Sender: Send + Sync {
-    /// Buffers a record. It waits only for the first lookup of a topic, and while the buffer is full.
+    /// Buffers a record. It waits only for the first lookup of a topic, and while the buffer is full. For a producer of
+    /// jobs, `topic` is the name of a queue, and the value is JSON.
     fn send(
         self: Arc<Self>,
         topic: String,
@@ -157,7 +158,25 @@ impl Producer {
 
     pub(crate) fn try_send(&self, topic: &str, record: Record) -> Option<Delivery> {
         let producer = self.producer.get().filter(|_| !self.is_closed.load(Ordering::Relaxed))?;
-        producer.send(topic, record.schema_id(self.schema_id)).now_or_never()?.ok()
+        let record = record.schema_id(self.schema_id);
+        match self.sends_jobs {
+            true => self.send_job(producer, topic, record).now_or_never()?.ok(),
+            false => producer.send(topic, record).now_or_never()?.ok(),
+        }
+    }
+
+    async fn send_job(
+        &self,
+        producer: &flotilla_client::Producer,
+        queue: &str,
+        record: ProducerRecord,
+    ) -> Result<Delivery> {
+        let (target, mut record) = (producer.queue_target(queue).await?, record.queue(queue));
+        if target.settings.schema_subject.is_some() {
+            let client = self.session.client().await?;
+            Box::pin(self.session.schemas.encode(client, &target.settings, &mut record)).await?;
+        }
+        Ok(producer.send(target.topic.as_str(), record).await?)
     }
 
     async fn open(&self) -> Result<&flotilla_client::Producer> {
@@ -188,6 +207,7 @@ impl Sender for Producer {
             let producer = self.open().await?;
             Ok(match partition {
                 Some(partition) => producer.send_to(&topic, partition, record).await?,
+                None if self.sends_jobs => self.send_job(producer, &topic, record).await?,
                 None => producer.send(&topic, record).await?,
             })
         })
@@ -203,6 +223,15 @@ impl Object for Producer {
                 let mut sent =
                     self.open().await?.send_batch_with(&topic, partition, records, expected_offset).await?;
                 return Ok(Value::Delivery(sent.swap_remove(0)));
+            }
+            if method == "queue_topic" {
+                let name = args.required("name", |arg| arg.topic())?;
+                // It also serves the sends that complete while the producer closes.
+                let producer = match self.producer.get() {
+                    Some(producer) => producer,
+                    None => self.open().await?,
+                };
+                return Ok(producer.queue_target(&name).await?.topic.as_str().into());
             }
             self.is_closed.fetch_or(method == "close", Ordering::Relaxed);
             let Some(producer) = self.producer.get() else { return Ok(Value::Null) };

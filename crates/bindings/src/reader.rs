@@ -4,8 +4,9 @@ use crate::args::Args;
 use crate::exclusive::Exclusive;
 use crate::failure::{Failure, Result};
 use crate::runtime::{Object, Task};
+use crate::schemas::needs;
 use crate::session::Session;
-use crate::source::{self, LastPoll, Position, Source};
+use crate::source::{self, LastPoll, Position, Source, Start};
 use crate::value::Value;
 use flotilla_client::{self as client, ConsumedRecord, Consumer, ConsumerOptions, Filter, OffsetQuery};
 use flotilla_types::{Offset, PartitionId};
@@ -110,6 +111,12 @@ impl Reader {
         self.state.with(|slot| *slot = Some(state));
         Ok(())
     }
+
+    fn unread(&self, starts: Vec<Start>) {
+        for (_, partition, offset) in starts {
+            self.state.with(|state| state.as_mut().map(|state| state.seek(partition, offset)));
+        }
+    }
 }
 
 impl State {
@@ -169,7 +176,7 @@ impl Source for Reader {
     fn try_next(&self) -> Option<ConsumedRecord> {
         self.state.with(|state| {
             let State { consumer, ends, .. } = state.as_mut()?;
-            let first = consumer.buffered().first()?;
+            let first = consumer.buffered().first().filter(|first| self.session.schemas.is_ready(first))?;
             ends.get(&first.partition)
                 .is_none_or(|end| first.offset.next() < *end)
                 .then(|| consumer.try_next())?
@@ -197,14 +204,11 @@ impl Object for Reader {
                         .lend(|mut state| Box::pin(async move { Some(state.as_mut()?.poll(most).await) }));
                     let records =
                         polled.await.ok_or_else(closed)?.map_err(|error| source::explain(error, &args))?;
+                    let unread = || self.unread(source::starts(&records));
+                    self.session.prepare_or_undo(needs(&records), unread).await?;
                     self.last_poll.set(&args, records)?
                 }
-                "unread" => {
-                    for (_, partition, offset) in self.last_poll.take(&args)? {
-                        self.state.with(|state| state.as_mut().map(|state| state.seek(partition, offset)));
-                    }
-                    Value::Null
-                }
+                "unread" => self.unread(self.last_poll.take(&args)?).into(),
                 "seek" => {
                     let (partition, to) = (
                         args.required("partition", |arg| arg.partition())?,

@@ -60,6 +60,7 @@ impl Receiver {
             .receive_batch(most)
             .await
             .map_err(|error| self.failure.get_or_init(|| error).clone())?;
+        self.member.prepare(&jobs).await?;
         Ok(Value::list(jobs.into_iter().map(|(record, lease)| Value::Job(Arc::new(Job { record, lease })))))
     }
 

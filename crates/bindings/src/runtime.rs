@@ -4,6 +4,7 @@ use crate::args::{Args, Dialect};
 use crate::events::{self, Listener};
 use crate::failure::{Failure, Result};
 use crate::producer::{Producer, Sender};
+use crate::schemas::Schemas;
 use crate::session::Session;
 use crate::source::Source;
 use crate::value::Value;
@@ -57,6 +58,7 @@ struct Runtime {
     stopped: Arc<Notify>,
     generation: u32,
     listener: Listener,
+    schemas: Arc<Schemas>,
 }
 
 impl Runtime {
@@ -115,6 +117,7 @@ impl Handle {
             stopped: Arc::default(),
             generation: GENERATION.load(Ordering::Relaxed),
             listener,
+            schemas: Arc::clone(&session.schemas),
         };
         Ok(Self { runtime: Arc::new(runtime), object: Some(Arc::new(session)) })
     }
@@ -134,6 +137,11 @@ impl Handle {
 
     pub fn is_inherited(&self) -> bool {
         self.runtime.is_inherited()
+    }
+
+    /// The schemas of the records that the client has returned.
+    pub fn schemas(&self) -> &Arc<Schemas> {
+        &self.runtime.schemas
     }
 
     /// Of a producer: buffers a record if that succeeds without waiting. After `None`, use [`Sender::send`].

@@ -8,6 +8,7 @@ use crate::producer::Producer;
 use crate::reader::Reader;
 use crate::receiver::Receiver;
 use crate::runtime::{Object, Task};
+use crate::schemas::{Need, Schemas};
 use crate::settings::Settings;
 use crate::transaction::TransactionalProducer;
 use crate::value::Value;
@@ -23,6 +24,7 @@ pub(crate) struct Session {
     client: OnceCell<Client>,
     pub(crate) dialect: Dialect,
     pub(crate) listener: Listener,
+    pub(crate) schemas: Arc<Schemas>,
     /// Of a call, including its retries.
     pub(crate) timeout: Duration,
 }
@@ -32,7 +34,8 @@ impl Session {
         let mut settings = Settings::read(args)?;
         settings.options.traces = Traces::relayed(listener.clone());
         let timeout = settings.options.call_timeout;
-        Ok(Self { settings, client: OnceCell::new(), dialect: args.dialect, listener, timeout })
+        let schemas = Arc::new(Schemas::new(&settings.options.clock));
+        Ok(Self { settings, client: OnceCell::new(), dialect: args.dialect, listener, schemas, timeout })
     }
 
     pub(crate) async fn client(&self) -> Result<&Client> {
@@ -40,6 +43,14 @@ impl Session {
         let connect =
             || Box::pin(Client::open(endpoints.clone(), *connect_timeout, options.clone(), *forward));
         self.client.get_or_try_init(connect).await.map_err(|error| self.explain(error))
+    }
+
+    /// Fetches the schemas of records that a call has already taken. Unless it succeeds, `undo` returns them to their source.
+    pub(crate) async fn prepare_or_undo(&self, needs: Vec<Need>, undo: impl FnOnce() + Send) -> Result<()> {
+        let mut undo = Undo(Some(undo));
+        self.schemas.prepare(self.client().await?, needs).await;
+        undo.0.take();
+        Ok(())
     }
 
     pub(crate) fn unseen_failure(&self) -> Option<Failure> {
@@ -85,6 +96,17 @@ impl Session {
         let is_misdirected = error.is_wrong_port();
         let failure = Failure::from(error).note(remedy);
         if is_misdirected { Failure { reason: "UNAVAILABLE".into(), ..failure } } else { failure }
+    }
+}
+
+/// Runs its function when it is dropped.
+struct Undo<F: FnOnce()>(Option<F>);
+
+impl<F: FnOnce()> Drop for Undo<F> {
+    fn drop(&mut self) {
+        if let Some(undo) = self.0.take() {
+            undo();
+        }
     }
 }
 

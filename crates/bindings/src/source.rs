@@ -22,19 +22,22 @@ pub trait Source: Send + Sync {
 #[derive(Default)]
 pub(crate) struct LastPoll(Mutex<(u64, Vec<Start>)>);
 
-type Start = (TopicName, PartitionId, Offset);
+pub(crate) type Start = (TopicName, PartitionId, Offset);
+
+/// Where each run of a partition's records starts. The last entry of a partition has its lowest offset.
+pub(crate) fn starts(records: &[ConsumedRecord]) -> Vec<Start> {
+    let runs = records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic);
+    runs.rev().map(|run| (run[0].topic.clone(), run[0].partition, run[0].offset)).collect()
+}
 
 impl LastPoll {
     pub(crate) fn set(&self, args: &Args, records: Vec<ConsumedRecord>) -> Result<Value> {
         if let Some(id) = Self::id(args)? {
-            let runs = records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic);
-            let starts = runs.rev().map(|run| (run[0].topic.clone(), run[0].partition, run[0].offset));
-            *self.0.lock() = (id, starts.collect());
+            *self.0.lock() = (id, starts(&records));
         }
         Ok(Value::list(records))
     }
 
-    /// The last entry of a partition has its lowest offset.
     pub(crate) fn take(&self, args: &Args) -> Result<Vec<Start>> {
         let (id, starts) = &mut *self.0.lock();
         Ok(if Self::id(args)? == Some(*id) { std::mem::take(starts) } else { Vec::new() })

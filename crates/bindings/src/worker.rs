@@ -8,8 +8,9 @@ use crate::runtime::{Object, Task, spawn};
 use crate::session::Session;
 use crate::value::Value;
 use bytes::Bytes;
+use flotilla_client::queue::admin::{Due, JobQuery, JobSelector, JobState};
 use flotilla_client::queue::{BreakerOptions, HandlerError, QueueBuilder, QueueHandle, Settled};
-use flotilla_client::{Class, QueueOptions};
+use flotilla_client::{Admin, Class, QueueOptions};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,7 +18,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-const EMPTY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Of `until_empty` and `skip_delays`.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const SKIPPED_JOBS_PER_REQUEST: usize = 1000;
 
 pub(crate) struct Worker {
     member: Member,
@@ -25,6 +28,7 @@ pub(crate) struct Worker {
     id: i64,
     handler_timeout: Option<Duration>,
     until_empty: bool,
+    skips_delays: bool,
     reports_settlements: bool,
     /// The jobs whose handlers have neither ended nor timed out, each with its timer.
     running: Mutex<HashMap<Bytes, Option<JoinHandle<()>>>>,
@@ -38,12 +42,14 @@ impl Worker {
         options.concurrency = args.optional("concurrency", |arg| arg.integer(1..=10_000))?.unwrap_or(1);
         options.prefetch =
             args.optional("prefetch", |arg| arg.integer(0..=10_000))?.unwrap_or(options.prefetch);
-        options.breaker = breaker(args)?;
+        let skips_delays = args.flag("skip_delays")?;
+        options.breaker = breaker(args, skips_delays)?;
         Ok(Self {
             member,
             id: args.required("id", |arg| arg.integer(0..=i64::MAX))?,
             handler_timeout: args.duration("handler_timeout", QueueOptions::HANDLER_TIMEOUT)?,
             until_empty: args.flag("until_empty")?,
+            skips_delays,
             reports_settlements: args.flag("reports_settlements")?,
             running: Mutex::default(),
             started: AtomicU64::new(0),
@@ -70,7 +76,15 @@ impl Worker {
                 let (worker, handle) = (Arc::clone(self), consumer.handle());
                 spawn(async move {
                     if let Some(result) = worker.member.unless_stopped(worker.await_empty(&handle)).await {
-                        worker.notify("empty", Value::Null, result.err().into());
+                        worker.notify("ended", Value::Null, result.err().into());
+                    }
+                });
+            }
+            if self.skips_delays {
+                let (worker, handle) = (Arc::clone(self), consumer.handle());
+                spawn(async move {
+                    if let Some(result) = worker.member.unless_stopped(worker.skip_delays(&handle)).await {
+                        worker.notify("ended", Value::Null, result.err().into());
                     }
                 });
             }
@@ -81,7 +95,11 @@ impl Worker {
 
     /// Returns null once the worker is stopped.
     async fn next(self: &Arc<Self>) -> Result<Value> {
-        let next = async { Ok::<_, Failure>(self.open().await?.next_job().await?) };
+        let next = async {
+            let job = self.open().await?.next_job().await?;
+            self.member.prepare(std::slice::from_ref(&job)).await?;
+            Ok::<_, Failure>(job)
+        };
         let Some((record, lease)) = self.member.unless_stopped(next).await.transpose()? else {
             return Ok(Value::Null);
         };
@@ -117,18 +135,18 @@ impl Worker {
     }
 
     async fn await_empty(&self, handle: &QueueHandle) -> Result<()> {
-        let (Member { group, topics, session, .. }, started) =
+        let (Member { group, session, .. }, started) =
             (&self.member, || self.started.load(Ordering::Relaxed));
         let admin = session.client().await?.admin();
         handle.opened().await?;
         'checks: loop {
-            tokio::time::sleep(EMPTY_CHECK_INTERVAL).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
             let before = started();
             if handle.waiting() > 0 || !self.running.lock().is_empty() {
                 continue;
             }
-            for topic in topics {
-                match crate::admin::unsettled(&admin, group, topic).await {
+            for topic in handle.topics() {
+                match crate::admin::unsettled(&admin, group, topic.as_str()).await {
                     Ok(0) => {}
                     Err(error) if error.class() == Class::Fatal => return Err(error.into()),
                     _ => continue 'checks,
@@ -141,18 +159,55 @@ impl Worker {
         }
     }
 
+    /// Ends only with an error.
+    async fn skip_delays(&self, handle: &QueueHandle) -> Result<()> {
+        let admin = self.member.session.client().await?.admin();
+        handle.opened().await?;
+        loop {
+            for topic in handle.topics() {
+                match make_due(&admin, &self.member.group, topic.as_str()).await {
+                    Err(error) if error.class() == Class::Fatal => {
+                        let option = self.member.session.dialect.spell("skip_delays");
+                        return Err(error.context(format!("{option} cannot reschedule jobs")).into());
+                    }
+                    _ => {}
+                }
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
     fn notify(&self, kind: &'static str, delivery_id: Value, error: Value) {
         self.member.session.listener.send(Event::Notice { id: self.id, kind, delivery_id, error });
     }
 }
 
-fn breaker(args: &Args) -> Result<BreakerOptions> {
+/// Makes a group's delayed and retrying jobs due now.
+async fn make_due(admin: &Admin, group: &str, topic: &str) -> flotilla_client::Result<()> {
+    let mut query = JobQuery::default();
+    query.states = vec![JobState::Delayed, JobState::Retrying];
+    loop {
+        let page = admin.list_jobs(group, topic, &query, SKIPPED_JOBS_PER_REQUEST).await?;
+        if !page.jobs.is_empty() {
+            let jobs =
+                JobSelector::Offsets(page.jobs.iter().map(|job| (job.partition, job.offset)).collect());
+            admin.reschedule_jobs(group, topic, &jobs, Due::After(Duration::ZERO), false, drop).await?;
+        }
+        query.page_token = page.next_page_token;
+        if query.page_token.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// The pauses of a circuit breaker are delays too, so a worker that skips those has none by default.
+fn breaker(args: &Args, skips_delays: bool) -> Result<BreakerOptions> {
     let (default, hour) = (BreakerOptions::default(), 3600 * SECOND);
     let limit = args.duration("breaker_pause_max", MILLISECOND..=hour)?;
     let pause = args.duration("breaker_pause", MILLISECOND..=limit.unwrap_or(hour))?;
     let pause = pause.unwrap_or(default.pause.min(limit.unwrap_or(hour)));
-    let failures =
-        args.optional("breaker_failures", |arg| arg.integer(0..=1_000_000))?.unwrap_or(default.failures);
+    let failures = args.optional("breaker_failures", |arg| arg.integer(0..=1_000_000))?;
+    let failures = failures.unwrap_or(if skips_delays { 0 } else { default.failures });
     Ok(BreakerOptions { failures, pause, pause_max: limit.unwrap_or(default.pause_max.max(pause)) })
 }
 

@@ -73,6 +73,8 @@ pub(crate) struct PendingBatch {
     pub(crate) with_id: u32,
     pub(crate) base_timestamp: TimestampMs,
     pub(crate) schema_id: Option<i32>,
+    /// The queue that its records are jobs for.
+    pub(crate) queue: Option<String>,
     /// When its first record came.
     pub(crate) since: Monotonic,
     /// Bytes of the producer's buffer that it holds.
@@ -105,6 +107,7 @@ impl PendingBatch {
             with_id: 0,
             base_timestamp,
             schema_id: None,
+            queue: None,
             since,
             held: 0,
             atomic,
@@ -115,17 +118,19 @@ impl PendingBatch {
         }
     }
 
-    fn add(&mut self, record: Encodable) {
+    fn add(&mut self, mut record: Encodable) {
         self.held += record.max_len();
         self.count += 1;
         self.outcome.count.store(self.count, Ordering::Release);
         self.schema_id = record.schema_id;
+        self.queue = record.queue.take();
         self.with_id += u32::from(record.has_message_id());
         record.put(&mut self.body, self.base_timestamp);
     }
 
     fn accepts(&self, record: &Encodable, bounds: Bounds) -> bool {
         self.schema_id == record.schema_id
+            && self.queue == record.queue
             && self.count < bounds.records
             && self.body.len() + record.max_len() <= bounds.bytes
     }

@@ -20,6 +20,9 @@ const SILENT_AFTER: Duration = Duration::from_millis(1_500);
 /// pings detect a node that fails in the meantime.
 const LONG_TIMEOUT: Duration = Duration::from_secs(65 * 60);
 
+/// The longest time that a read waits for one node, besides the wait of a long poll.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A wait as the contract has it, which knows none beyond 24 days.
 pub(crate) fn wire_ms(wait: Duration) -> i32 {
     i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)
@@ -38,6 +41,8 @@ pub(crate) enum Repeat {
     LongRead,
     /// Like `WhileNothingHappened`, with the timeouts of `LongRead`.
     LongChange,
+    /// Like `Freely`, for a request that a node holds for up to this long.
+    LongPoll(Duration),
 }
 
 impl Repeat {
@@ -119,7 +124,10 @@ async fn round(
         for endpoint in &endpoints {
             let left = deadline.since(clock.monotonic());
             let stamp = around.as_ref().map(|around| &around.stamp);
-            let attempt = send(client, endpoint, Lane::Control, attempt_timeout(left, repeat), stamp, call);
+            // Many long polls would use up the streams of the control connection.
+            let slot = matches!(repeat, Repeat::LongPoll(_)).then(|| client.pool.fetches.take(endpoint));
+            let lane = slot.as_ref().map_or(Lane::Control, |slot| Lane::Fetch(slot.connection));
+            let attempt = send(client, endpoint, lane, attempt_timeout(left, repeat), stamp, call);
             let result = reported_if_silent(endpoint, repeat, attempt).await;
             may_be_applied |=
                 repeat == Repeat::IdempotentChange && result.as_ref().is_err_and(Error::is_outcome_unknown);
@@ -174,7 +182,7 @@ pub(crate) fn final_error(error: Error, may_be_applied: bool) -> Error {
 /// Reports a call whose answer takes long, like one that failed.
 async fn reported_if_silent<T>(endpoint: &str, repeat: Repeat, attempt: impl Future<Output = T>) -> T {
     let mut attempt = std::pin::pin!(attempt);
-    if repeat.is_long() {
+    if repeat.is_long() || matches!(repeat, Repeat::LongPoll(_)) {
         return attempt.await;
     }
     if let Ok(ended) = tokio::time::timeout(SILENT_AFTER, &mut attempt).await {
@@ -189,7 +197,8 @@ async fn reported_if_silent<T>(endpoint: &str, repeat: Repeat, attempt: impl Fut
 /// change is not given up early.
 fn attempt_timeout(left: Duration, repeat: Repeat) -> Duration {
     match repeat {
-        Repeat::Freely | Repeat::IdempotentChange => (left / 2).min(Duration::from_secs(5)),
+        Repeat::Freely | Repeat::IdempotentChange => (left / 2).min(READ_TIMEOUT),
+        Repeat::LongPoll(wait) => wait + READ_TIMEOUT,
         Repeat::WhileNothingHappened => left,
         Repeat::LongRead | Repeat::LongChange => LONG_TIMEOUT,
     }

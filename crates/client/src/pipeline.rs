@@ -76,6 +76,8 @@ struct Sent {
     /// acknowledgement (see [`remainder`]), so later batches wait for that.
     mixes_ids: bool,
     expected_offset: Option<flotilla_types::Offset>,
+    /// The queue that its records are jobs for.
+    queue: Option<String>,
     completion: Completion,
     batch: Batch,
     state: State,
@@ -341,6 +343,7 @@ impl Pipeline {
             atomic: pending.atomic,
             mixes_ids: !pending.atomic && (1..pending.count).contains(&pending.with_id),
             expected_offset: pending.expected_offset,
+            queue: pending.queue,
             completion: Completion::Whole(pending.done),
             batch: Batch { header, body },
             state: State::Pending,
@@ -431,6 +434,7 @@ impl Pipeline {
             traceparent: sent.trace.as_ref().map_or_else(String::new, |trace| trace.traceparent()),
             tracestate: sent.trace.as_ref().map_or_else(String::new, |trace| trace.tracestate()),
             jobs: self.shared.sends_jobs.load(std::sync::atomic::Ordering::Relaxed),
+            queue: sent.queue.clone().unwrap_or_default(),
             copies: self.shared.sends_copies.load(std::sync::atomic::Ordering::Relaxed),
         }
     }

@@ -19,9 +19,11 @@
 //!   [`Producer::send_batch`] for an atomic batch.
 
 mod buffer;
+mod jobs;
 mod keys;
 mod warning;
 
+pub use jobs::QueueTarget;
 pub use warning::{Warning, WarningKind};
 
 use crate::admin::TopicDescription;
@@ -83,6 +85,7 @@ pub(crate) struct Shared {
     pub(crate) identities: Identities,
     pub(crate) sends_jobs: AtomicBool,
     pub(crate) sends_copies: AtomicBool,
+    pub(crate) targets: jobs::Targets,
     /// Bytes that more records may take.
     buffer: Arc<Semaphore>,
     /// Batches that have not ended, by id.
@@ -237,6 +240,7 @@ impl Producer {
             identities: Identities::default(),
             sends_jobs: AtomicBool::new(false),
             sends_copies: AtomicBool::new(false),
+            targets: jobs::Targets::default(),
             buffer: Arc::new(Semaphore::new(options.buffer_bytes)),
             unsettled: Mutex::new(BTreeSet::new()),
             batch_ended: Notify::new(),
@@ -384,7 +388,7 @@ impl Producer {
             .await
     }
 
-    /// Like [`Self::send_batch`], for records with times or a schema ID. All must have the same schema ID.
+    /// Like [`Self::send_batch`], for records with times or a schema ID. All must have the same schema ID and queue.
     pub async fn send_batch_with(
         &self,
         topic: &str,
@@ -395,6 +399,11 @@ impl Producer {
         if records.windows(2).any(|pair| pair[0].schema_id != pair[1].schema_id) {
             return Err(Error::invalid(
                 "the records of an atomic batch have different schema IDs; use a transaction instead",
+            ));
+        }
+        if records.windows(2).any(|pair| pair[0].queue != pair[1].queue) {
+            return Err(Error::invalid(
+                "the records of an atomic batch are for different queues; use a transaction instead",
             ));
         }
         let mut records = records.into_iter().map(|r| self.measure(r)).collect::<Result<Vec<_>>>()?;

@@ -156,6 +156,7 @@ impl TimedRecord {
             delay: None,
             expire_after: None,
             optional_headers: Vec::new(),
+            queue: None,
         }
     }
 }
@@ -181,6 +182,8 @@ pub struct ProducerRecord {
     /// Groups of further headers, such as those of a trace, the most important first. A group is omitted if it would
     /// push the record or its atomic batch over a limit.
     pub optional_headers: Vec<Vec<Header>>,
+    /// See [`ProducerRecord::queue`].
+    pub queue: Option<String>,
 }
 
 impl ProducerRecord {
@@ -193,6 +196,12 @@ impl ProducerRecord {
     /// Like [`Self::delay`], for the expiry time.
     pub fn expire_after(self, time: impl Into<Option<Duration>>) -> Self {
         Self { expire_after: time.into(), ..self }
+    }
+
+    /// Declares that the record is a job for this queue. If the queue's filter would skip it, it is not stored, and fails
+    /// with `INVALID_RECORD`. Another queue starts a new batch. See also [`Producer::send_job`](crate::Producer::send_job).
+    pub fn queue(self, name: impl Into<String>) -> Self {
+        Self { queue: Some(name.into()), ..self }
     }
 }
 
@@ -303,6 +312,7 @@ pub(crate) struct Encodable {
     content_bytes: usize,
     timestamp: TimestampMs,
     pub(crate) schema_id: Option<i32>,
+    pub(crate) queue: Option<String>,
     given: Given,
     /// Bytes that the headers of its trace may take; 0 = it gets none.
     room: usize,
@@ -342,6 +352,7 @@ impl Encodable {
             delay,
             expire_after,
             optional_headers,
+            queue,
         } = record.into();
         let [delay_ms, expire_after_ms] = [delay, expire_after]
             .map(|time| time.map(|time| i64::try_from(time.as_millis()).unwrap_or(i64::MAX)));
@@ -371,8 +382,17 @@ impl Encodable {
             return Err(InvalidRecord::TooLarge { bytes });
         }
         let (len, timestamp) = (wire.encoded_len(), record.timestamp.unwrap_or(now));
-        let mut record =
-            Self { wire, len, content_bytes: bytes, timestamp, schema_id, given, room, optional_headers };
+        let mut record = Self {
+            wire,
+            len,
+            content_bytes: bytes,
+            timestamp,
+            schema_id,
+            queue,
+            given,
+            room,
+            optional_headers,
+        };
         while record.exceeds_with_optional_headers() && record.drop_optional_headers() {}
         Ok(record)
     }

@@ -1,8 +1,10 @@
 //! Lists, replays and purges dead letters.
 
-use super::{connect_to, extend_for_javascript, group_and_topic, non_empty};
+use super::scope::{Queue, Scope};
+use super::{extend_for_javascript, non_empty};
 use crate::args::Args;
 use crate::failure::{Failure, Result};
+use crate::schemas::needs;
 use crate::session::Session;
 use crate::value::{Value, structure};
 use flotilla_client::ConsumedRecord;
@@ -15,18 +17,28 @@ use std::collections::{BTreeMap, BTreeSet};
 const OFFSETS_PER_REQUEST: usize = 10_000;
 
 pub(super) async fn list(session: &Session, args: &Args) -> Result<Value> {
-    let (group, topic) = group_and_topic(args)?;
+    let scope = Scope::read(args)?;
     let filter = args.optional("filter", |arg| arg.text())?.unwrap_or_default();
     let limit = args.optional("limit", |arg| arg.integer(1..=isize::MAX as usize))?.unwrap_or(usize::MAX);
-    let admin = connect_to(session, &topic).await?;
-    let (letters, _) = admin.describe_dead_letters(&group, &topic, &filter, limit).await?;
-    letters.into_iter().map(|letter| to_value(args, letter)).collect::<Result<_>>().map(Value::List)
+    let Queue { admin, group, topics, .. } = scope.resolve(session).await?;
+    let mut letters: Vec<DeadLetterDetails> = Vec::new();
+    for topic in &topics {
+        letters.extend(admin.describe_dead_letters(&group, topic, &filter, limit).await?.0);
+    }
+    if topics.len() > 1 {
+        letters.sort_by_key(|details| details.letter.dead_lettered);
+        letters.truncate(limit);
+    }
+    let records = letters.iter_mut().map(take_record).collect::<Result<Vec<_>>>()?;
+    session.schemas.prepare(session.client().await?, needs(&records)).await;
+    Ok(Value::list(letters.into_iter().zip(records).map(|(details, record)| to_value(args, details, record))))
 }
 
 /// Replays or purges.
 pub(super) async fn remove(session: &Session, args: &Args, replays: bool) -> Result<Value> {
-    let (group, topic) = group_and_topic(args)?;
+    let scope = Scope::read(args)?;
     let offsets = args.optional("stored_offsets", |arg| arg.list(|item| item.offset()))?;
+    let has_offsets = offsets.is_some();
     let requests = match (offsets, args.optional("filter", |arg| arg.text())?) {
         (Some(_), Some(_)) => {
             return Err(Failure::invalid("both a filter and dead letters are given; pass only one"));
@@ -40,14 +52,22 @@ pub(super) async fn remove(session: &Session, args: &Args, replays: bool) -> Res
     let to = if args.flag("republish")? { ReplayTo::Topic } else { ReplayTo::Group };
     let rate = args.optional("rate", |arg| arg.integer(1..=1_000_000_000))?.unwrap_or(0);
     let dry_run = args.flag("dry_run")?;
-    let admin = connect_to(session, &topic).await?;
+    let Queue { admin, group, topics, .. } = scope.resolve(session).await?;
+    if has_offsets && topics.len() > 1 {
+        return Err(Failure::invalid(format!(
+            "queue {group} reads the topics {}, whose dead letters can have equal stored offsets; pass one topic and the group",
+            topics.join(", ")
+        )));
+    }
+    let requests: Vec<(&String, &Chosen)> =
+        topics.iter().flat_map(|topic| requests.iter().map(move |chosen| (topic, chosen))).collect();
     let (mut total, mut failures, mut has_started) =
         (Progress::default(), BTreeMap::<String, u64>::new(), false);
     let work = async {
-        for chosen in &requests {
+        for (topic, chosen) in requests {
             let mut run = match replays {
-                true => admin.replay_dead_letters(&group, &topic, chosen, to, rate, dry_run).await?,
-                false => admin.purge_dead_letters(&group, &topic, chosen, dry_run).await?,
+                true => admin.replay_dead_letters(&group, topic, chosen, to, rate, dry_run).await?,
+                false => admin.purge_dead_letters(&group, topic, chosen, dry_run).await?,
             };
             let before = total;
             while let Some(Progress { matched, done, failed }) = run.next().await? {
@@ -72,11 +92,11 @@ pub(super) async fn remove(session: &Session, args: &Args, replays: bool) -> Res
     }})
 }
 
-fn to_value(args: &Args, details: DeadLetterDetails) -> Result<Value> {
-    let it = details.letter;
-    let has_content = it.record.is_some();
-    let content = it.record.unwrap_or_default();
-    let record = ConsumedRecord {
+/// Moves the content of a letter into a record with its original position.
+fn take_record(details: &mut DeadLetterDetails) -> Result<ConsumedRecord> {
+    let it = &mut details.letter;
+    let content = it.record.as_mut().map(std::mem::take).unwrap_or_default();
+    Ok(ConsumedRecord {
         topic: TopicName::new(&it.topic)
             .map_err(|error| Failure::unavailable(format!("invalid response: {error}")))?,
         partition: it.partition,
@@ -89,7 +109,11 @@ fn to_value(args: &Args, details: DeadLetterDetails) -> Result<Value> {
         message_id: content.message_id,
         producer: None,
         received: Received::new(details.times, details.schema_id),
-    };
+    })
+}
+
+fn to_value(args: &Args, details: DeadLetterDetails, record: ConsumedRecord) -> Value {
+    let it = details.letter;
     let letter = structure! { DeadLetter {
         record: record, group: it.group_id, cause: if it.cause == Cause::Unknown { "UNSPECIFIED" } else { it.cause.name() },
         reason: it.reason, attempts: it.delivery_count, dead_lettered_at: Value::Time(it.dead_lettered.unwrap_or(0)),
@@ -98,7 +122,7 @@ fn to_value(args: &Args, details: DeadLetterDetails) -> Result<Value> {
     let more = [
         ("first_delivery", Value::time(it.first_delivery)),
         ("trace_id", non_empty(it.trace_id).into()),
-        ("has_content", has_content.into()),
+        ("has_content", it.record.is_some().into()),
     ];
-    Ok(extend_for_javascript(args, letter, more))
+    extend_for_javascript(args, letter, more)
 }

@@ -47,7 +47,7 @@ fn is_unsafe((name, actual, wanted): &Comparison) -> bool {
         _ => None,
     };
     match name.as_str() {
-        "cleanup" | "filter" => true,
+        "cleanup" | "filter" | "topics" => true,
         "retention" | "retention_bytes" => {
             amount(actual).unwrap_or(u128::MAX) < amount(wanted).unwrap_or(u128::MAX)
         }

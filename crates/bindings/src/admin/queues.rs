@@ -1,12 +1,12 @@
-//! Configures queue groups, and creates, pauses, purges and deletes queues: topics with a group of the same name.
+//! Configures queue groups, and creates, pauses, purges and deletes queues.
 
 use super::{changes, connect, existing, exists, extend, given, is_given, is_missing, topics};
 use crate::args::{Arg, Args, DAY, MILLISECOND, SECOND};
 use crate::failure::{Failure, Result};
 use crate::session::Session;
 use crate::value::{Value, structure};
-use flotilla_client::admin::Change;
-use flotilla_client::queue::admin::{QueueChanges, QueueGroup, QueuePolicy, QueueSettings};
+use flotilla_client::admin::{Change, Changed, Count};
+use flotilla_client::queue::admin::{QueueChanges, QueueGroup, QueuePolicy, QueueSettings, QueueStart};
 use flotilla_types::queue_settings::Setting;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,6 +15,7 @@ use std::time::Duration;
 struct Options {
     policy: QueuePolicy,
     changes: QueueChanges,
+    start: QueueStart,
     /// By the name of each given setting: the name of its option, and its canonical text.
     settings: BTreeMap<String, (String, Option<String>)>,
 }
@@ -34,7 +35,18 @@ impl Options {
             dead_letter_topic: args.optional("dead_letter_topic", |arg| arg.topic())?,
             dead_letter_copy_value: given(args, "dead_letter_copy_value", |arg| arg.flag())?,
         };
-        let mut options = Self { policy, changes: QueueChanges::default(), settings: BTreeMap::new() };
+        let start = args.optional("start", |arg| match arg.value {
+            Value::Text(text) if text == "end" => Ok(QueueStart::End),
+            Value::Text(text) if text == "oldest" => Ok(QueueStart::Oldest),
+            Value::Time(time) => Ok(QueueStart::At((*time).max(0))),
+            _ => Err(arg.invalid("'end', 'oldest' or a date with a time")),
+        })?;
+        let mut options = Self {
+            policy,
+            changes: QueueChanges::default(),
+            start: start.unwrap_or_default(),
+            settings: BTreeMap::new(),
+        };
         let entry =
             |name: Arg, text: Arg| Ok((name.text()?, (!text.is_null()).then(|| text.text()).transpose()?));
         for (name, text) in given(args, "settings", |arg| arg.pairs(entry))?.unwrap_or_default() {
@@ -76,14 +88,23 @@ impl Options {
         Ok(self)
     }
 
-    /// Reports the given settings that an existing group does not have.
-    fn compare(self, args: &Args, (group, actual): (QueueGroup, QueueSettings)) -> Result<()> {
+    /// Reports the given settings and topics that an existing group does not have.
+    fn compare(
+        self,
+        args: &Args,
+        wanted_topics: &[String],
+        (group, actual): (QueueGroup, QueueSettings),
+    ) -> Result<()> {
         let QueueGroup { group_id: name, topics, policy } = group;
         let mut values = existing::given_fields(args, policy_to_value(policy), policy_to_value(self.policy));
         let settings = self.settings.into_iter();
         values.extend(settings.map(|(name, (option, text))| (option, actual.get(&name).into(), text.into())));
-        if !topics.contains(&name) {
-            values.push(("topics".to_owned(), Value::list(topics), Value::list([name.as_str()])));
+        if !wanted_topics.iter().all(|topic| topics.contains(topic)) {
+            values.push((
+                "topics".to_owned(),
+                Value::list(topics),
+                Value::list(wanted_topics.iter().cloned()),
+            ));
         }
         existing::report(args.dialect, &format!("queue {name}"), values, "configure_queue_group")
     }
@@ -92,14 +113,16 @@ impl Options {
 pub(super) async fn configure(session: &Session, args: &Args) -> Result<Value> {
     let topics = args.topics()?;
     let name = args.queue_group(&topics)?;
-    let Options { policy, changes: settings, .. } = Options::read(args)?;
+    let Options { policy, changes: settings, start, .. } = Options::read(args)?;
     let reset = Vec::from_iter(is_given(args, "dead_letter_topic").then(|| "dead_letter_topic".to_owned()));
     let create = {
         let (name, topics, policy, settings) =
             (name.clone(), topics.clone(), policy.clone(), settings.clone());
-        Change::CreateQueue { name, topics, policy, settings, topic: None }
+        Change::CreateQueue { name, topics, policy, settings, topic: None, start }
     };
-    let update = Change::UpdateQueue { name, topics, policy, reset, settings };
+    // An existing queue that is given only by its name keeps its topics.
+    let topics = if args.is_queue_name()? { Vec::new() } else { topics };
+    let update = Change::UpdateQueue { name, topics, policy, reset, settings, start };
     let mut result = changes::send(session, args, &update).await;
     if result.as_ref().is_err_and(is_missing) {
         result = changes::send(session, args, &create).await;
@@ -120,15 +143,26 @@ pub(super) async fn describe(session: &Session, args: &Args) -> Result<Value> {
 pub(super) async fn create(session: &Session, args: &Args) -> Result<Value> {
     let name = args.required("name", |arg| arg.topic())?;
     let (options, (new, config)) = (Options::read(args)?, topics::options(args, name.clone())?);
-    let (policy, settings, topic) =
-        (options.policy.clone(), options.changes.clone(), Some((new.clone(), config.clone())));
-    let change = Change::CreateQueue { name: name.clone(), topics: Vec::new(), policy, settings, topic };
-    let effects = match changes::send(session, args, &change).await {
+    let read_topics = args.optional("topics", |_| args.topics())?.unwrap_or_default();
+    if !read_topics.is_empty() && topics::has_options(args) {
+        let message = "topics is given together with options of the queue's own topic, such as partitions; pass only one";
+        return Err(Failure::invalid(message));
+    }
+    let change = Change::CreateQueue {
+        name: name.clone(),
+        topics: read_topics.clone(),
+        policy: options.policy.clone(),
+        settings: options.changes.clone(),
+        topic: read_topics.is_empty().then(|| (new.clone(), config.clone())),
+        start: options.start,
+    };
+    let Changed { effects, existing_records, .. } = match changes::send(session, args, &change).await {
         Err(failure) if exists(&failure) => {
-            options.compare(args, connect(session).await?.queue_group_with_settings(&name).await?)?;
-            Vec::new()
+            let found = connect(session).await?.queue_group_with_settings(&name).await?;
+            options.compare(args, &read_topics, found)?;
+            Changed::default()
         }
-        created => created?.effects,
+        created => created?,
     };
     let admin = connect(session).await?;
     match admin.describe_topic(&name).await.map_err(Failure::from) {
@@ -140,7 +174,9 @@ pub(super) async fn create(session: &Session, args: &Args) -> Result<Value> {
         Err(failure) if is_missing(&failure) || !topics::has_options(args) => {}
         Err(failure) => return Err(failure),
     }
-    Ok(changes::changed(effects))
+    let (count, is_exact) =
+        (existing_records.and_then(Count::number), matches!(existing_records, Some(Count::Exact(_))));
+    Ok(changes::with_effects(structure!(QueueCreation { existing_records: count, exact: is_exact }), effects))
 }
 
 pub(super) async fn set_paused(session: &Session, args: &Args, paused: bool) -> Result<Value> {

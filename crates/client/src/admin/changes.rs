@@ -11,15 +11,18 @@ use crate::error::{Error, Result};
 use crate::groups::TopicPartition;
 use crate::groups::admin::{Plan, SeekTo, delete_offsets_request, seek_request};
 use crate::queue::admin::{
-    DeletedQueue, QueueChanges, QueueGroup, QueuePolicy, QueueSettings, QueueWarning, Schedule, ScheduleSpec,
+    DeletedQueue, QueueChanges, QueueGroup, QueuePolicy, QueueSettings, QueueStart, QueueWarning, Schedule,
+    ScheduleSpec,
 };
-use flotilla_proto::convert::changes::{QUOTA_FIELDS, confirm_to_wire, effect_from_wire};
+use flotilla_proto::convert::changes::{
+    QUOTA_FIELDS, confirm_to_wire, count_from_wire, effect_from_wire, start_to_wire,
+};
 use flotilla_proto::v1;
 use flotilla_proto::v1::change_request::{self as request, Change as WireChange};
 use flotilla_proto::v1::change_response::Result as WireResult;
 use flotilla_proto::v1::changes_client::ChangesClient;
 use flotilla_types::access::AclChanges;
-use flotilla_types::effect::{Confirm, Effect};
+use flotilla_types::effect::{Confirm, Count, Effect};
 use flotilla_types::quota::QuotaChange;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{NodeId, Offset, PartitionId};
@@ -49,15 +52,18 @@ pub enum Change {
         policy: QueuePolicy,
         settings: QueueChanges,
         topic: Option<(NewTopic, TopicSettings)>,
+        start: QueueStart,
     },
     /// Adds `topics`, and sets the fields of `policy` that are not `None`. The other fields that `reset` names, such as
-    /// `order` or `backoff.max`, get their defaults.
+    /// `order` or `backoff.max`, get their defaults. `start` applies only to the added topics, and to a group that
+    /// has not been declared yet.
     UpdateQueue {
         name: String,
         topics: Vec<String>,
         policy: QueuePolicy,
         reset: Vec<String>,
         settings: QueueChanges,
+        start: QueueStart,
     },
     /// Like [`Admin::delete_queue`].
     DeleteQueue { name: String, force: bool },
@@ -104,6 +110,9 @@ pub struct Changed {
     pub seeked: Option<Plan>,
     /// The number of deleted offsets.
     pub deleted_offsets: u32,
+    /// The stored records that a queue receives from the topics to which its start applies. With a filter, it is an upper
+    /// bound.
+    pub existing_records: Option<Count>,
 }
 
 impl Admin {
@@ -125,7 +134,8 @@ impl Admin {
             self.client.metadata.refresh();
         }
         let effects = response.effects.into_iter().map(effect_from_wire).collect();
-        let mut changed = Changed { effects, ..Changed::default() };
+        let existing_records = response.existing_records.map(count_from_wire);
+        let mut changed = Changed { effects, existing_records, ..Changed::default() };
         match response.result {
             None => {}
             Some(WireResult::Topic(topic)) => {
@@ -189,14 +199,14 @@ impl Change {
             }
             Self::DeleteTopic { topic } => WireChange::DeleteTopic(v1::DeleteTopicRequest { topic }),
             Self::Trim { topic, before } => WireChange::TrimTopic(trim_request(&topic, &before)),
-            Self::CreateQueue { name, topics, policy, settings, topic } => {
+            Self::CreateQueue { name, topics, policy, settings, topic, start } => {
                 WireChange::CreateQueue(request::CreateQueue {
-                    queue: Some(queue_change(name, topics, &policy, Vec::new(), &settings)?),
+                    queue: Some(queue_change(name, topics, &policy, Vec::new(), &settings, start)?),
                     topic: topic.map(|(new, settings)| new.to_wire(&merge(&new.config, &settings))),
                 })
             }
-            Self::UpdateQueue { name, topics, policy, reset, settings } => {
-                WireChange::UpdateQueue(queue_change(name, topics, &policy, reset, &settings)?)
+            Self::UpdateQueue { name, topics, policy, reset, settings, start } => {
+                WireChange::UpdateQueue(queue_change(name, topics, &policy, reset, &settings, start)?)
             }
             Self::DeleteQueue { name, force } => WireChange::DeleteQueue(v1::DeleteQueueRequest {
                 group_id: name,
@@ -236,6 +246,7 @@ fn queue_change(
     policy: &QueuePolicy,
     mut policy_fields: Vec<String>,
     settings: &QueueChanges,
+    start: QueueStart,
 ) -> Result<v1::QueueChange> {
     policy.check()?;
     policy_fields.extend(policy.given_fields().map(str::to_owned));
@@ -247,5 +258,6 @@ fn queue_change(
         policy: Some(policy.to_wire()),
         policy_fields,
         settings: settings.to_wire(),
+        start: start_to_wire(start),
     })
 }

@@ -1,4 +1,4 @@
-//! Makes the changes that programs use with the calls of release 0.4.0, whose nodes lack `Changes.Change`. Those nodes apply
+//! Replaces `Changes.Change` and `Queue.ResolveQueue` with the calls of release 0.4.0, whose nodes lack them. Those nodes apply
 //! their own rules, and report no effects. Delete this module when the client no longer supports that release.
 
 use super::{Admin, Change, Changed, Confirm, NewTopic};
@@ -6,15 +6,21 @@ use crate::call::{Repeat, anywhere};
 use crate::error::{Error, Result};
 use crate::groups::admin::SeekTo;
 use crate::groups::coordinator::groups;
-use crate::queue::admin::{DeletedQueue, QueueChanges, QueueGroup, QueuePolicy, QueueSettings};
+use crate::queue::admin::{
+    DeletedQueue, QueueChanges, QueueGroup, QueuePolicy, QueueSettings, QueueStart, ResolvedQueue,
+};
 use flotilla_proto::v1;
 use flotilla_types::Reason;
 use flotilla_types::topic::TopicSettings;
+use std::time::Duration;
+
+/// How long a name waits for its group. Jobs for the topic of that name must not depend on the group's description.
+const GROUP_WAIT: Duration = Duration::from_secs(5);
 
 impl Admin {
     /// Like [`Self::change`], but also works if all nodes run release 0.4.0. Those report no effects, so they have no dry run
     /// and need no confirmation. They only update and delete topics, create, update, purge and delete queues, and delete
-    /// schedules. A deleted queue keeps its topics.
+    /// schedules. A deleted queue keeps its topics, and a new one starts at the oldest record.
     pub async fn change_with_fallback(&self, change: &Change, confirm: Confirm) -> Result<Changed> {
         let needs_effects = !matches!(confirm, Confirm::Nothing | Confirm::Everything);
         match self.change(change, confirm).await {
@@ -39,7 +45,12 @@ impl Admin {
                 }
             }
             Change::DeleteTopic { topic } => self.delete_topic(topic).await?,
-            Change::CreateQueue { name, topics, policy, settings, topic } => {
+            Change::CreateQueue { start, .. } | Change::UpdateQueue { start, .. }
+                if *start != QueueStart::Oldest =>
+            {
+                return Err(unsupported.context("a queue cannot start after the oldest record"));
+            }
+            Change::CreateQueue { name, topics, policy, settings, topic, .. } => {
                 if found(self.queue_group(name).await)? {
                     let message = format!("queue group {name} already exists");
                     return Err(Error::fatal(Reason::AlreadyExists, message).with("resource", "queue group"));
@@ -50,7 +61,7 @@ impl Admin {
                 let topics = if topics.is_empty() { std::slice::from_ref(name) } else { topics };
                 changed.queue = Some(self.replace_policy(name, topics, policy, settings).await?);
             }
-            Change::UpdateQueue { name, topics, policy, reset, settings } => {
+            Change::UpdateQueue { name, topics, policy, reset, settings, .. } => {
                 let policy = merge(policy.clone(), self.queue_group(name).await?.policy, reset);
                 changed.queue = Some(self.replace_policy(name, topics, &policy, settings).await?);
             }
@@ -73,6 +84,22 @@ impl Admin {
             _ => return Err(unsupported),
         }
         Ok(changed)
+    }
+
+    /// The topics of the group, or the topic of its name if the group is missing or cannot be described.
+    pub(crate) async fn resolve_from_group(&self, name: &str) -> ResolvedQueue {
+        let group = tokio::time::timeout(GROUP_WAIT, self.queue_group(name)).await.ok().and_then(Result::ok);
+        let found = group.map(|group| group.topics).filter(|topics| !topics.is_empty());
+        let exists = found.is_some();
+        let mut topics = found.unwrap_or_else(|| vec![name.to_owned()]);
+        topics.sort();
+        let default_topic =
+            topics.iter().find(|topic| topics.len() == 1 || *topic == name).cloned().ok_or_else(|| {
+                let message =
+                    format!("queue {name} reads the topics {}; name one of them", topics.join(", "));
+                Error::invalid(message).with("field", "topic")
+            });
+        ResolvedQueue { exists, topics, default_topic }
     }
 
     /// An existing topic does not require the permission to create it.

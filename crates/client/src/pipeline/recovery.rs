@@ -159,6 +159,9 @@ impl Pipeline {
         if let Some(limit) = exceeded_limit(&error) {
             self.queue.batch_bytes.fetch_min(limit, Ordering::Relaxed);
         }
+        if let Some(queue) = &sent.queue {
+            self.shared.targets.note_refusal(queue, &error);
+        }
         if let Some(division) = Division::after_refusal(&sent, &error, records) {
             return self.divide(sent, division);
         }

@@ -4,7 +4,7 @@
 //! | Response | Records that end | Sent again |
 //! | --- | --- | --- |
 //! | two records have the same message id | each repeat, as a duplicate of its first copy | the others |
-//! | some message ids are known, or records are invalid | those records | the others |
+//! | some message ids are known, or records are invalid or skipped by their queue | those records | the others |
 //! | the batch exceeds the topic's limit | | all, in smaller batches |
 //! | duplicate, by the ids of only some records | the records with ids | the records without |
 //!
@@ -194,6 +194,7 @@ impl Pipeline {
                 atomic: sent.atomic,
                 mixes_ids: !sent.atomic && (1..part.len()).contains(&with_id),
                 expected_offset: sent.expected_offset,
+                queue: sent.queue.clone(),
                 completion: Completion::Part {
                     outcomes: Arc::clone(&outcomes),
                     indices: part.iter().map(|index| indices[*index]).collect(),

@@ -9,15 +9,18 @@ mod overview;
 mod policy;
 mod queues;
 mod reschedule;
+mod resolve;
 mod schedules;
 mod selector;
 mod settings;
 mod stats;
+mod wait;
 
 pub use cancel::Cancelled;
 pub use dead_letters::{
     Cause, Chosen, DeadLetter, DeadLetterDetails, DeadLetterRun, DeadLetters, Progress, ReplayTo,
 };
+pub use flotilla_types::api::QueueStart;
 pub use flotilla_types::queue_settings::InvalidSetting;
 pub use flotilla_types::rate::{InvalidRate, Rate};
 pub use flotilla_types::schedule::Recurrence;
@@ -28,7 +31,9 @@ pub use overview::{QueueOverview, QueueState};
 pub use policy::{QueueGroup, QueuePolicy, QueueWarning};
 pub use queues::{DeleteOptions, DeletedQueue, UNTIL_RESUMED};
 pub use reschedule::{Due, Rescheduled};
+pub use resolve::ResolvedQueue;
 pub use schedules::{Schedule, ScheduleSpec};
 pub use selector::{ChangeOptions, JobSelector, JobSelector as CancelTarget};
 pub use settings::{QueueChanges, QueueSettings};
 pub use stats::{Depth, QueueDetails, QueueRetention, QueueStats, SideStats};
+pub use wait::JobAddress;

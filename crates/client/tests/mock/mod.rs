@@ -412,6 +412,9 @@ impl Cluster {
         if partition.leader != Some(node) {
             return refuse(&self.not_leader(partition));
         }
+        if let Some(refusal) = self.queue.lock().names.check_jobs(request) {
+            return Handled::Answer(Box::new(refusal));
+        }
         let fault = if faulty { self.faults.lock().pop_front() } else { None };
         let unknown = Failure::new(Reason::RequestTimedOut, "no outcome in time").outcome_unknown();
         match fault {

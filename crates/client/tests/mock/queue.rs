@@ -1,6 +1,8 @@
 //! The mock's queue: one group's rules as the contract has them, shared by all nodes, with faults by script.
 
+pub mod names;
 mod service;
+mod waits;
 
 use super::{Partition, TOPIC, records_of};
 use bytes::Bytes;
@@ -65,6 +67,9 @@ pub struct Queue {
     /// While it is set, streams report that and deliver nothing.
     pub is_breaker_open: bool,
     pub faults: VecDeque<QueueFault>,
+    pub names: names::Names,
+    /// The node and the request of each `WaitJobs` call.
+    pub waits: Vec<(usize, v1::WaitJobsRequest)>,
     /// How each stream began.
     pub opened: Vec<Open>,
     /// What was carried out, in order: offset and outcome.
@@ -90,6 +95,8 @@ impl Default for Queue {
             policies: BTreeMap::new(),
             is_breaker_open: false,
             faults: VecDeque::new(),
+            names: names::Names::default(),
+            waits: Vec::new(),
             opened: Vec::new(),
             settled: Vec::new(),
             extensions: Vec::new(),

@@ -2,6 +2,7 @@
 
 use super::{Cluster, Handled, TOPIC};
 use flotilla_proto::cluster_id::{HEADER, QUERY};
+use flotilla_proto::convert::changes::{count_to_wire, start_from_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::admin_server::{Admin, AdminServer};
 use flotilla_proto::v1::change_request::Change;
@@ -11,6 +12,8 @@ use flotilla_proto::v1::groups_server::GroupsServer;
 use flotilla_proto::v1::log_server::{Log, LogServer};
 use flotilla_proto::v1::queue_server::QueueServer;
 use flotilla_proto::v1::transactions_server::TransactionsServer;
+use flotilla_types::api::QueueStart;
+use flotilla_types::effect::Count;
 use flotilla_types::{Failure, Reason};
 use futures::stream::BoxStream;
 use std::sync::Arc;
@@ -376,6 +379,9 @@ impl Changes for Node {
             _ => return Err(Status::unimplemented("not here")),
         };
         let mut queue = self.cluster.queue.lock();
+        if queue.names.is_previous_release {
+            return Err(Status::unimplemented(""));
+        }
         if queue.policies.contains_key(&change.group_id) == creates {
             let reason = if creates { Reason::AlreadyExists } else { Reason::NotFound };
             return Err(super::groups::status(&Failure::new(reason, "queue group")));
@@ -391,7 +397,19 @@ impl Changes for Node {
             }
         }
         let result = queue.group(&change.group_id).map(v1::change_response::Result::Queue);
-        Ok(Response::new(v1::ChangeResponse { effects: Vec::new(), result }))
+        drop(queue);
+        let partitions = self.cluster.partitions.lock();
+        let batches =
+            partitions.iter().flat_map(|partition| &partition.batches).map(|(.., batch)| batch.header);
+        let start = start_from_wire(change.start).unwrap();
+        let received = batches.filter(|header| match start {
+            QueueStart::Oldest => true,
+            QueueStart::At(time) => header.base_timestamp >= time,
+            _ => false,
+        });
+        let count = Count::Exact(received.map(|header| u64::from(header.record_count)).sum());
+        let existing_records = creates.then(|| count_to_wire(count));
+        Ok(Response::new(v1::ChangeResponse { effects: Vec::new(), result, existing_records }))
     }
 }
 

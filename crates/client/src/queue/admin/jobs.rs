@@ -117,10 +117,12 @@ pub struct Job {
     pub enqueued: Option<TimestampMs>,
     /// The start of the [stack](crate::queue::HandlerError::with_stack) of the last failed attempt.
     pub stack: Option<String>,
+    /// Whether it has ended, so that only an operator can change its state. Always false from nodes of release 0.4.0.
+    pub is_final: bool,
 }
 
 impl Job {
-    fn from_wire(wire: v1::Job) -> Self {
+    pub(super) fn from_wire(wire: v1::Job) -> Self {
         let time = |time| timestamp_from_wire("time", time).ok();
         let text = |text: String| (!text.is_empty()).then_some(text);
         Self {
@@ -139,6 +141,7 @@ impl Job {
             trace_id: text(wire.trace_id),
             enqueued: wire.enqueued.and_then(time),
             stack: text(wire.stack),
+            is_final: wire.is_final,
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::groups::coordinator::groups;
 use flotilla_proto::convert::duration_to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::queue_policy::{Backoff, Order};
+use flotilla_types::api::QueueStart;
 use flotilla_types::{Reason, limits};
 use std::time::Duration;
 
@@ -165,6 +166,11 @@ impl Admin {
         QueueGroup::with_settings(self.get_queue_group(group).await?)
     }
 
+    /// Returns whether a worker or a sender has created a queue group, and no change has declared it since.
+    pub async fn is_implicit_queue(&self, group: &str) -> Result<bool> {
+        Ok(self.get_queue_group(group).await?.implicit)
+    }
+
     /// Returns warnings about conflicts between the settings of a queue group and its topics.
     pub async fn queue_warnings(&self, group: &str) -> Result<Vec<QueueWarning>> {
         let warnings = self.get_queue_group(group).await?.warnings.into_iter();
@@ -188,7 +194,8 @@ impl Admin {
     }
 
     /// Creates a queue group for these topics, starting at the earliest retained record. Fails if the group
-    /// has been declared. A group that a worker has created gets the given fields.
+    /// has been declared. A group that a worker has created gets the given fields. [`Change::CreateQueue`] accepts
+    /// another start.
     pub async fn create_queue_group(
         &self,
         group: &str,
@@ -211,7 +218,8 @@ impl Admin {
         }
         let (name, topics, policy, settings) =
             (group.to_owned(), topics.to_vec(), policy.clone(), changes.clone());
-        self.change_queue(&Change::CreateQueue { name, topics, policy, settings, topic: None }).await
+        let start = QueueStart::Oldest;
+        self.change_queue(&Change::CreateQueue { name, topics, policy, settings, topic: None, start }).await
     }
 
     /// Changes the fields of a queue group's policy that are set, and creates the group in any of these topics that do
@@ -239,6 +247,7 @@ impl Admin {
             policy: policy.clone(),
             reset: Vec::new(),
             settings: changes.clone(),
+            start: QueueStart::Oldest,
         };
         match self.change_queue(&update).await {
             Err(error) if error.reason() == Some(Reason::NotFound) && !topics.is_empty() => {}

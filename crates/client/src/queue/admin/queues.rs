@@ -6,6 +6,7 @@ use crate::admin::{Admin, Change, Confirm, NewTopic};
 use crate::error::Result;
 use flotilla_proto::v1;
 use flotilla_types::TimestampMs;
+use flotilla_types::api::QueueStart;
 use flotilla_types::topic::TopicSettings;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,8 +55,9 @@ impl Admin {
         changes: &QueueChanges,
     ) -> Result<(QueueGroup, QueueSettings)> {
         let (name, policy, settings) = (topic.topic.clone(), policy.clone(), changes.clone());
-        let topic = Some((topic.clone(), TopicSettings::default()));
-        self.change_queue(&Change::CreateQueue { name, topics: Vec::new(), policy, settings, topic }).await
+        let (topic, start) = (Some((topic.clone(), TopicSettings::default())), QueueStart::Oldest);
+        self.change_queue(&Change::CreateQueue { name, topics: Vec::new(), policy, settings, topic, start })
+            .await
     }
 
     /// Stops the deliveries for a duration, or else until [`Self::resume_queue`]. Running jobs continue. Returns the end

@@ -23,14 +23,14 @@ pub struct QueueStats {
 /// The number of unsettled records, by state. Records of aborted transactions are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Depth {
-    /// Records that are ready for delivery.
+    /// Records that workers could receive now.
     pub available: u64,
     /// Records that are leased to a worker.
     pub acquired: u64,
     /// Records that are waiting for their backoff or their scheduled delivery time.
     pub delayed: u64,
-    /// Records that are waiting for an earlier record with the same key, or for the end of an open transaction.
-    /// [`QueueDetails::in_transaction`] counts the latter.
+    /// Records that are waiting for an earlier record with the same key, for a limit on the records in flight, or for the
+    /// end of an open transaction. [`QueueDetails::in_transaction`] counts the last.
     pub blocked: u64,
     /// Records that have expired or failed and are not yet stored in the dead-letter topic.
     pub archiving: u64,

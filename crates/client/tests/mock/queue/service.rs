@@ -120,6 +120,7 @@ async fn serve(
     if open.group_id == "consumers" {
         return Err(status(&Failure::new(Reason::GroupTypeMismatch, "group consumers is a consumer group")));
     }
+    cluster.queue.lock().names.check_worker(&open)?;
     let (partition, member) = (open.partitions[0].partition, open.member_id.clone());
     let limit = open.credit.map_or(0, |credit| credit.records);
     let (number, state) = {
@@ -183,6 +184,19 @@ impl Service for Node {
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
+    }
+
+    async fn resolve_queue(
+        &self,
+        request: Request<v1::ResolveQueueRequest>,
+    ) -> Answer<v1::ResolveQueueResponse> {
+        self.cluster.hear("resolve_queue", &request);
+        self.cluster.queue.lock().names.resolve(&request.get_ref().group_id).map(Response::new)
+    }
+
+    async fn wait_jobs(&self, request: Request<v1::WaitJobsRequest>) -> Answer<v1::WaitJobsResponse> {
+        let jobs = super::waits::wait(&self.cluster, self.node, request.into_inner()).await?;
+        Ok(Response::new(v1::WaitJobsResponse { jobs }))
     }
 
     async fn pull(&self, _: Request<v1::PullRequest>) -> Answer<v1::PullResponse> {
