@@ -6,7 +6,7 @@ use crate::child;
 use crate::cluster::Cluster;
 use crate::workload::{decode, encode};
 use flotilla_client::queue::admin::QueuePolicy;
-use flotilla_client::queue::{LeasedRecord, QueueConsumer};
+use flotilla_client::queue::{BreakerOptions, LeasedRecord, QueueConsumer};
 use flotilla_client::{Client, Error, Options, ProducerOptions, QueueOptions, Record};
 use flotilla_testkit::{PROGRESS, until};
 use flotilla_types::PartitionId;
@@ -128,6 +128,8 @@ impl Part {
             lease: self.lease,
             settle_timeout: PROGRESS,
             close_timeout: PROGRESS,
+            // The records that always fail are the last ones, and must not be delivered one per pause.
+            breaker: BreakerOptions { failures: 0, ..BreakerOptions::default() },
             ..QueueOptions::default()
         };
         let builder = client.expect("a node answers").queue(&self.group).topics([self.topic.as_str()]);

@@ -95,7 +95,7 @@ async fn create_topics(wire: &mut Wire, name: &str, replicas: i32) {
     }
     let records = values().map(|value| v1::NewRecord { value, ..v1::NewRecord::default() }).collect();
     wire.messaging
-        .send(v1::SendRequest { topic: name.to_owned(), records })
+        .send(v1::SendRequest { topic: name.to_owned(), records, ..Default::default() })
         .await
         .expect("the records are stored");
 }

@@ -1,5 +1,6 @@
 //! Follows the settlements that the partition has applied.
 
+use super::decisions::may_be_collateral;
 use super::outcomes::SideStats;
 use super::results::FailedAttempt;
 use super::{State, reads::in_cluster_time};
@@ -20,10 +21,13 @@ impl State {
         let (mut outcomes, mut completed) = (Vec::new(), 0);
         for (settlement, result) in settlements.iter().zip(settled) {
             if let (Settlement::End { offset, since, how }, Ok(settled)) = (settlement, result) {
-                // Only a cancelled job is done after a failure.
-                let has_failed = matches!(how, End::Failed { .. }) && *settled != Settled::Done;
-                if has_failed || *how == End::Acknowledged {
-                    self.table.record_result((*offset, *since), has_failed, now);
+                match how {
+                    End::Acknowledged => self.table.record_success((*offset, *since)),
+                    // Only a cancelled job is done after a failure.
+                    End::Failed { reason, .. } if *settled != Settled::Done => {
+                        self.table.record_failure((*offset, *since), may_be_collateral(reason), now);
+                    }
+                    _ => {}
                 }
                 outcomes.extend(self.count((*offset, *since), how));
                 completed += u64::from(*how == End::Acknowledged);

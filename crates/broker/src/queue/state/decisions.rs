@@ -40,6 +40,11 @@ pub(in crate::queue) fn dead((offset, since): Name, cause: Cause) -> Settlement 
     Settlement::End { offset, since, how: End::Rejected { cause, reason: String::new(), delivered_at: None } }
 }
 
+/// Whether a failure with this reason may have been caused by another job of the same worker.
+pub(super) fn may_be_collateral(reason: &str) -> bool {
+    is_crash(reason) || reason == CONSUMER_RELEASED
+}
+
 pub(in crate::queue) fn delay_ms(delay: Option<Duration>) -> Result<Option<u64>, Error> {
     match delay {
         Some(delay) if delay.as_millis() > DELAY_MAX_MS.into() => {
@@ -56,7 +61,6 @@ impl State {
         if incarnation != self.replica.incarnation() {
             return Err(Refusal::Stale { offset }.into());
         }
-        let may_be_collateral = || is_crash(&reported.reason) || reported.reason == CONSUMER_RELEASED;
         let how = match reported.outcome {
             Outcome::Extend => return self.extend(id, reported.delay),
             Outcome::Acknowledge => End::Acknowledged,
@@ -64,7 +68,7 @@ impl State {
                 0 if !reported.unprocessed => self.release((offset, since)),
                 delay_ms => End::Released { delay_ms },
             },
-            Outcome::Retry if may_be_collateral() && self.table.may_be_bystander(offset) => {
+            Outcome::Retry if may_be_collateral(&reported.reason) && self.table.may_be_bystander(offset) => {
                 End::Suspected { reason: reported.short_reason() }
             }
             Outcome::Retry => End::Failed {

@@ -9,7 +9,8 @@
 //! replicated: each node finds an outage and its end by itself, which is why the longest pause is short.
 //!
 //! The failure of a probe that has failed before does not distinguish an outage from a bad job, so it does not lengthen the
-//! pause for fresh jobs.
+//! pause for fresh jobs. Neither does a crash or a released poll, which fails many jobs at once, so the first probe follows
+//! it without a pause.
 
 use super::Holder;
 use crate::queue::types::request::{BreakerPause, Side, TenantBreaker};
@@ -45,6 +46,17 @@ pub(super) type Scope = (Owner, Option<u64>);
 pub(super) struct Job {
     pub partition: u64,
     pub offset: Offset,
+}
+
+/// A failed attempt.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Failure {
+    pub job: Job,
+    pub at: TimestampMs,
+    /// It was the job's first attempt.
+    pub is_fresh: bool,
+    /// Another job of its worker may have caused it.
+    pub may_be_collateral: bool,
 }
 
 /// The deliveries that a breaker allows, from the fewest.
@@ -97,8 +109,8 @@ pub(super) struct Open {
     options: TenantBreaker,
     failures: u32,
     failed_at: TimestampMs,
-    /// When it opened, or its last probe failed.
-    paused_at: TimestampMs,
+    /// When it opened, or its last probe failed. `None` if the first probe has no pause.
+    paused_at: Option<TimestampMs>,
     /// The latest probe and its start, until it ends.
     probe: Option<(Job, TimestampMs)>,
     failed_probes: u32,
@@ -136,19 +148,13 @@ impl Breakers {
         }
     }
 
-    /// Counts a failed attempt for one owner. `is_fresh` is true for a job's first one.
-    pub(super) fn record_failure(
-        &self,
-        (owner, tenant): Scope,
-        options: TenantBreaker,
-        (job, is_fresh): (Job, bool),
-        now: TimestampMs,
-    ) {
+    /// Counts a failed attempt for one owner.
+    pub(super) fn record_failure(&self, (owner, tenant): Scope, options: TenantBreaker, failure: Failure) {
         let mut scopes = self.scopes.lock();
         for scope in scopes_of(owner, tenant) {
             let has_changed = match scopes.open.get_mut(&scope) {
-                Some(open) => open.record_failure(job, is_fresh, now),
-                None => scopes.count_failure(scope, tenant.filter(|_| scope.1.is_none()), options, now),
+                Some(open) => open.record_failure(failure),
+                None => scopes.count_failure(scope, tenant.filter(|_| scope.1.is_none()), options, failure),
             };
             if has_changed {
                 self.changed.send_replace(());
@@ -204,7 +210,7 @@ impl Scopes {
         scope: Scope,
         tenant: Option<u64>,
         options: TenantBreaker,
-        now: TimestampMs,
+        Failure { at: now, may_be_collateral, .. }: Failure,
     ) -> bool {
         let mut series = self.counting.remove(&scope).unwrap_or_default();
         series.failures += u32::from(tenant.is_none_or(|tenant| !series.tenants.contains(&tenant)));
@@ -219,7 +225,7 @@ impl Scopes {
             options,
             failures: series.failures,
             failed_at: now,
-            paused_at: now,
+            paused_at: (!may_be_collateral).then_some(now),
             probe: None,
             failed_probes: 0,
             failed_fresh_probes: 0,
@@ -232,11 +238,11 @@ impl Scopes {
 impl Open {
     /// Returns whether the job was the latest probe. Other failures start no pause, or those of expired leases would
     /// delay the recovery.
-    fn record_failure(&mut self, job: Job, is_fresh: bool, now: TimestampMs) -> bool {
+    fn record_failure(&mut self, Failure { job, at: now, is_fresh, .. }: Failure) -> bool {
         (self.failures, self.failed_at) = (self.failures.saturating_add(1), now);
         let was_probe = self.probe.take_if(|(probe, _)| *probe == job).is_some();
         if was_probe {
-            self.paused_at = now;
+            self.paused_at = Some(now);
             self.failed_probes = self.failed_probes.saturating_add(1);
             self.failed_fresh_probes = self.failed_fresh_probes.saturating_add(u32::from(is_fresh));
         }
@@ -253,10 +259,11 @@ impl Open {
 
     /// The time until a partition may deliver a fresh job as a probe, and until it may deliver any.
     pub fn until_probes(&self, partition: u64, now: TimestampMs) -> [Duration; 2] {
-        let (start, pauses) = match self.probe {
+        let (start, pauses) = match (self.probe, self.paused_at) {
             // A probe may run for hours, or its worker may be gone.
-            Some((_, started)) => (started, [self.options.pause_max.max(DEFAULTS.pause_max); 2]),
-            None => (self.paused_at, [self.failed_fresh_probes, self.failed_probes].map(|of| self.pause(of))),
+            (Some((_, started)), _) => (started, [self.options.pause_max.max(DEFAULTS.pause_max); 2]),
+            (None, Some(at)) => (at, [self.failed_fresh_probes, self.failed_probes].map(|of| self.pause(of))),
+            (None, None) => return [Duration::ZERO; 2],
         };
         // Each partition waits up to an eighth longer, so that no partition always gets the probe.
         let jitter = (xxh3_64_with_seed(&start.to_le_bytes(), partition) % 1_024) as u32;

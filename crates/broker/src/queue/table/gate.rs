@@ -8,8 +8,8 @@
 //!
 //! With `fair_by`, each of them has another for each tenant.
 
-use super::breakers::{Allowed, Breakers, DEFAULTS, Job, Owner, Scope, scopes_of};
-use super::{Class, Entry, Holder, NO_STREAM, State, Table};
+use super::breakers::{Allowed, Breakers, DEFAULTS, Failure, Job, Owner, Scope, scopes_of};
+use super::{Class, Entry, Holder, NO_STREAM, Table};
 use crate::queue::types::obstacle::OpenBreakers;
 use crate::queue::types::request::{BreakerPause, PRIORITY_MAX, Probe, Side, StreamOptions, TenantBreaker};
 use flotilla_machine::queue::Settings;
@@ -146,27 +146,28 @@ impl Table {
         is_started
     }
 
-    /// Records an acknowledgement or a failed attempt. Call it before the lease is removed.
-    pub fn record_result(&self, (offset, since): (Offset, LogIndex), has_failed: bool, now: TimestampMs) {
-        let entry = self.entries.get(&offset);
-        // A late acknowledgement has no lease.
-        let lease = entry.and_then(|entry| match entry.state {
-            State::Leased(lease) if entry.since == since => Some(lease),
-            _ => None,
-        });
+    /// Records an acknowledgement. Call it before the lease is removed.
+    pub fn record_success(&self, delivery: (Offset, LogIndex)) {
+        let (holder, side, tenant) = self.origin(delivery);
+        let owners = [Owner::Worker(holder), Owner::Group(side)].into_iter();
+        self.breakers.record_success(owners.flat_map(|owner| scopes_of(owner, tenant)));
+    }
+
+    /// Records a failed attempt. Call it before the lease is removed.
+    pub fn record_failure(&self, delivery: (Offset, LogIndex), may_be_collateral: bool, now: TimestampMs) {
+        let (holder, side, tenant) = self.origin(delivery);
+        let is_fresh = self.known(delivery.0).is_some_and(|(_, failures)| failures == 0);
+        let failure = Failure { job: self.job(delivery.0), at: now, is_fresh, may_be_collateral };
+        let (owners, options) = self.owners(holder, side);
+        owners.for_each(|owner| self.breakers.record_failure((owner, tenant), options, failure));
+    }
+
+    /// The worker, the side and the tenant of a delivery. A late acknowledgement has no lease, and so no worker.
+    fn origin(&self, (offset, since): (Offset, LogIndex)) -> (Holder, Side, Option<u64>) {
+        let lease = self.lease(offset).filter(|(_, of)| *of == since).map(|(lease, _)| lease);
         let holder = lease.map_or(NO_STREAM, |lease| lease.holder);
         let side = lease.and_then(|lease| lease.side).or_else(|| Some(self.stream_options(holder)?.side));
-        let (side, tenant) = (side.unwrap_or_default(), entry.and_then(|entry| self.tenant_of(entry)));
-        if has_failed {
-            let is_fresh = entry.is_some_and(|entry| entry.failures == 0);
-            let (owners, options) = self.owners(holder, side);
-            for owner in owners {
-                self.breakers.record_failure((owner, tenant), options, (self.job(offset), is_fresh), now);
-            }
-        } else {
-            let owners = [Owner::Worker(holder), Owner::Group(side)].into_iter();
-            self.breakers.record_success(owners.flat_map(|owner| scopes_of(owner, tenant)));
-        }
+        (holder, side.unwrap_or_default(), self.entries.get(&offset).and_then(|entry| self.tenant_of(entry)))
     }
 
     /// The highest number among a worker's open breakers, and the one that applies to all tenants.

@@ -224,7 +224,10 @@ fn probes_isolation_and_breakers_follow_the_ranking() {
             .collect();
         assert_eq!(offsets, expected, "after {elapsed} ms");
         for offset in offsets.into_iter().map(Offset) {
-            table.record_result((offset, LogIndex(0)), fails, NOW + elapsed);
+            match fails {
+                true => table.record_failure((offset, LogIndex(0)), false, NOW + elapsed),
+                false => table.record_success((offset, LogIndex(0))),
+            }
             table.settled(offset, NOW + elapsed);
         }
     }
@@ -265,7 +268,7 @@ fn partitions_share_one_probe_and_each_gets_some() {
     let fail = |table: &mut Table, now| {
         let picked = table.pick(&acquire(1, 10, true), at(30), now).records;
         for Assignment { offset, since, .. } in &picked {
-            table.record_result((*offset, *since), true, now);
+            table.record_failure((*offset, *since), false, now);
             table.settled(*offset, now);
         }
         picked.len()

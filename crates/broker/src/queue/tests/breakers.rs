@@ -237,6 +237,17 @@ async fn a_probe_without_a_result_does_not_stall_the_queue() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_crash_that_fails_many_jobs_costs_a_probe_but_no_pause() {
+    let node = node_after(Policy::default(), &[Step::Plain(100)]).await;
+    take(&node.broker, 50).await;
+    sleep(Duration::from_millis(Policy::default().lease_ms + 200)).await;
+    let probe = node.broker.pull(&context(), Pull { max_wait: Duration::ZERO, ..pull(100) }).await.unwrap();
+    assert_eq!(probe.len(), 1);
+    acknowledge(&node.broker, &probe).await;
+    assert_eq!(take_now(&node.broker).await.len(), 99);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_failed_attempts_in_a_row_open_the_breaker() {
     let snooze = Some(60 * SECOND);
     for (outcome, delay, opens) in [

@@ -97,6 +97,7 @@ impl Model {
         let policy = Policy { lease_ms: 12 * HOUR_MS as u64, max_deliveries: 1_000, ..Policy::default() };
         configure(&node.broker, Policy { order_by_key: seed % 3 == 1, ..policy }).await;
         set(&node.broker, Setting::FairBy(Some(Selector::Key).filter(|_| seed % 3 == 2))).await;
+        set(&node.broker, Setting::CircuitBreaker(Some(false))).await;
         let (jobs, held, expired, acknowledged) = Default::default();
         let history = format!("seed {seed}:");
         Self { node, jobs, held, expired, acknowledged, letters: 0, failures: 0, history }

@@ -17,6 +17,12 @@ async fn start(configs: &[GroupConfig]) -> Consumer {
     consumer
 }
 
+/// A circuit breaker would add its probes to the polls.
+async fn disable_breaker(consumer: &Consumer) {
+    let changes = vec![Setting::CircuitBreaker(Some(false))];
+    consumer.node.broker.change_queue_settings(&testing::context(), &group_id(), changes).await.unwrap();
+}
+
 /// Releases each poll that has the bad record, until ten polls are empty. Returns the accepted offsets, and the sizes of the
 /// released polls.
 async fn consume(consumer: &mut Consumer) -> (Vec<i64>, Vec<usize>) {
@@ -48,8 +54,12 @@ async fn a_consumer_that_releases_whole_polls_processes_every_healthy_record() {
         (&[("share.release.backoff.ms", "500")], None),
     ];
     for (configs, expected) in cases {
-        let (accepted, sizes) = consume(&mut start(configs).await).await;
-        assert_eq!(accepted, (0..RECORDS).filter(|offset| *offset != BAD).collect::<Vec<_>>(), "{configs:?}");
+        let healthy: Vec<_> = (0..RECORDS).filter(|offset| *offset != BAD).collect();
+        assert_eq!(consume(&mut start(configs).await).await.0, healthy, "{configs:?}");
+        let mut consumer = start(configs).await;
+        disable_breaker(&consumer).await;
+        let (accepted, sizes) = consume(&mut consumer).await;
+        assert_eq!(accepted, healthy, "{configs:?}");
         assert!(
             expected.is_none_or(|expected| sizes == expected) && sizes.ends_with(&[1]),
             "{configs:?} {sizes:?}"
@@ -61,6 +71,7 @@ async fn a_consumer_that_releases_whole_polls_processes_every_healthy_record() {
 async fn a_last_attempt_after_failures_in_other_workers_is_repeated_alone() {
     use flotilla_broker::queue::{Outcome, Settlement};
     let mut consumer = start(&[("share.delivery.count.limit", "2")]).await;
+    disable_breaker(&consumer).await;
     let (broker, context, topic) = (&consumer.node.broker, testing::context(), testing::create(TOPIC).name);
     let pull =
         Pull { group: group_id(), topic, max_records: 50, max_wait: SECOND, side: Side::Stable, lease: None };
