@@ -1,5 +1,6 @@
 """The names in `__all__` of the Python package's public modules, as griffe reads them."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -25,7 +26,13 @@ def extract(root: Path, surface: Surface) -> None:
             # Members are recorded under the first path only.
             for owner, fact in describe(path, target):
                 surface.add(owner, fact, implied=target.path in seen)
+                surface.add(owner, without_type_parameter(fact), implied=True)
             seen.add(target.path)
+
+
+def without_type_parameter(fact: str) -> str:
+    """The package's `T` defaults to `Any`, so `Job` can stand for `Job[T]`, and a parameter of type `T` accepts any object."""
+    return re.sub(r"(?<!returns): T$", ": object", re.sub(r"\b(Job|Queue)\[T\]", r"\1", fact))
 
 
 def describe(path: str, target: griffe.Object) -> Iterator[tuple[str, str]]:
@@ -93,7 +100,7 @@ def alternatives(annotation: str | griffe.Expr | None) -> list[str]:
     if isinstance(annotation, griffe.ExprName) and annotation.canonical_path.startswith(f"{PACKAGE}."):
         target = annotation.resolved
         value = getattr(target, "value", None) if target and target.is_attribute else None
-        if value and not str(value).startswith("TypeVar"):
+        if value and "TypeVar(" not in str(value):
             return alternatives(value)
     if isinstance(annotation, griffe.ExprSubscript) and str(annotation.left) == "Iterable":
         return [f"Iterable[{option}]" for option in alternatives(annotation.slice)]

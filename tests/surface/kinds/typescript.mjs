@@ -30,6 +30,16 @@ const program = ts.createProgram(
 const checker = program.getTypeChecker();
 const entries = [];
 
+// A program can omit the type argument of these classes, so they are printed without it.
+const optionallyGeneric = new Set(
+  program
+    .getSourceFiles()
+    .filter(({ fileName }) => fileName.startsWith(join(directory, "src")))
+    .flatMap(({ statements }) => statements.filter(ts.isClassDeclaration))
+    .filter(({ typeParameters }) => typeParameters?.every((each) => defaultsToAny(checker.getTypeAtLocation(each))))
+    .map(({ name }) => name.text),
+);
+
 for (const [name, file] of entryPoints) {
   for (const symbol of checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(file)))) {
     describe(name === "." ? symbol.name : `${name.slice(2)}.${symbol.name}`, symbol);
@@ -150,6 +160,7 @@ function alternatives(type) {
 
 // The compiler orders the members of a union by their first use anywhere, so they are sorted here.
 function print(type) {
+  if (type.isTypeParameter() && defaultsToAny(type)) return "unknown";
   if (type.isUnion() && !type.aliasSymbol) {
     const isOptional = type.types.some((each) => each.flags & TypeFlags.Undefined);
     const defined = type.origin?.types?.filter((each) => !(each.flags & TypeFlags.Undefined));
@@ -159,11 +170,14 @@ function print(type) {
       .concat(isOptional ? ["undefined"] : [])
       .join(" | ");
   }
-  return checker.typeToString(
-    type,
-    undefined,
-    ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefinedOutsideCurrentScope,
-  );
+  const flags = ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefinedOutsideCurrentScope;
+  return checker
+    .typeToString(type, undefined, flags)
+    .replace(/\b(\w+)<(?:any|T)>/g, (text, name) => (optionallyGeneric.has(name) ? name : text));
+}
+
+function defaultsToAny(parameter) {
+  return Boolean(parameter.getDefault()?.flags & TypeFlags.Any);
 }
 
 function add(owner, ...facts) {
