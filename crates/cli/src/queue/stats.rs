@@ -223,7 +223,7 @@ pub(super) fn why_idle(stats: &[Stats]) -> Option<String> {
         (total.depth.acquired.saturating_sub(total.pending_commit), "leased to workers"),
         (total.pending_commit, "settled in an open transaction"),
         (total.depth.delayed, "delayed"),
-        (total.depth.blocked, "blocked by an earlier record with the same key"),
+        (total.depth.blocked, "blocked by other records with the same key or tenant"),
         (total.in_transaction, waiting.as_str()),
         (total.depth.archiving, "being dead-lettered"),
         (total.dropped, "were dropped before they were settled"),
@@ -301,7 +301,7 @@ mod tests {
         let row = rows("billing", &all, By::Topic).remove(0);
         let shown = json!([row["blocked"], row["in_transaction"], row["total"], row["transactional_ids"]]);
         assert_eq!(shown, json!([2, 5, 7, ["x"]]));
-        let idle = "2 blocked by an earlier record with the same key, 5 waiting for transaction x";
+        let idle = "2 blocked by other records with the same key or tenant, 5 waiting for transaction x";
         assert_eq!(why_idle(&all).unwrap(), idle);
         let notes = Total::of(&all).notes();
         assert_eq!(notes[0], "5 records are waiting for transaction x");
