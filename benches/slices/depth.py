@@ -17,6 +17,7 @@ PARKED_PER_SECOND_MIN = 25_000
 def _fill(queue: Queue, tenants: int) -> None:
     """Adds twice as many retrying jobs and ten times as many delayed ones."""
     say(f"filling a queue of {queue.cluster.build.name} for {tenants:,} tenants")
+    queue.disable_breaker()
     failing = queue.request([job(b"failing")] * BATCH_RECORDS)
     delayed = queue.request([job(b"delayed", delay_seconds=DAY_SECONDS)] * BATCH_RECORDS)
     for _ in range(2 * tenants // BATCH_RECORDS):

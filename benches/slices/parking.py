@@ -65,6 +65,7 @@ def _urgent(cluster: Cluster, size: Size) -> Results:
 
 
 def _fail(queue: Queue, count: int) -> None:
+    queue.disable_breaker()
     queue.repeat([job(b"failing")], count)
     queue.drain(count, b"failing", ERROR)
     queue.await_depth(delayed=count)

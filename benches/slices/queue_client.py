@@ -3,6 +3,7 @@
 import math
 import time
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from .backlog import Client, load_grpc
@@ -35,6 +36,11 @@ class Queue:
 
     def command(self, name: str, *flags: object) -> Any:
         return self.cluster.flotilla("queue", name, self.topic, "-g", self.group, *flags)
+
+    def disable_breaker(self) -> None:
+        """Lets all jobs fail in a row. The nodes of 0.4.0 have neither the breaker nor the setting."""
+        with suppress(BenchmarkError):
+            self.command("update", "--set", "circuit_breaker=false")
 
     def request(self, records: Iterable[Record]) -> Any:
         return self.client.messaging_types.SendRequest(topic=self.topic, records=list(records))
