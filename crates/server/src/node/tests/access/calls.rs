@@ -508,7 +508,7 @@ fn queue() -> Vec<Row> {
         row(
             "Queue/ResolveQueue",
             v1::ResolveQueueRequest { group_id: no() },
-            &[("describe", "group:no")],
+            &[("describe", "topic:no")],
             Code::NotFound,
         ),
         row(

@@ -62,7 +62,7 @@ fn views() -> Vec<Row> {
         [] => broker.list_queues(caller, flotilla_broker::ListQueues::default()).await;
         ["describe group"] => broker.queue_results(caller, &cell.queue).await;
         ["describe topic"] => broker.queues_of_topic(caller, &cell.topic);
-        [] => broker.find_queue(caller, &cell.group, false).await;
+        ["describe topic"] => broker.find_queue(caller, &cell.queue, false).await;
         [] => broker.queue_names(caller, "", None).await;
         ["read topic"] => broker.list_redrives(caller, &cell.topic).await;
         ["read group", "read topic"] => broker.cancel_redrive(caller, &cell.queue, &cell.topic, 1).await;
