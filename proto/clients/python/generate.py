@@ -28,7 +28,6 @@ REPLACEMENTS = [
     (r"from \._asyncio import ASYNC\n", ""),
     (r"import deadline_in", "import BLOCKING, complete, deadline_in"),
     (r"AsyncIterator, Awaitable, Callable, Generator,", "Callable,"),
-    (r"TYPE_CHECKING, Any,", "TYPE_CHECKING,"),
     (r"Awaitable\[object\]", "object"),
     (r"(?<=\b[Aa])n `async with`", " `with`"),
     (r"\basync |(?<=__)a(?=enter|exit|iter|next)|Async(?=Iterat)", ""),

@@ -1,6 +1,6 @@
 //! Converts between Python objects and the values of `flotilla-bindings`.
 
-use crate::{Delivery, Handle, Lease};
+use crate::{Delivery, Handle, Lease, Schemas};
 use bytes::Bytes;
 use flotilla_bindings::{self as bindings, Dialect, Failure, Value};
 use flotilla_client::ConsumedRecord;
@@ -44,6 +44,7 @@ impl Context {
         static JOB: Allocator = Allocator::new(TYPES, "Job");
         let object = self.fill(JOB.allocate(py)?, &job.record)?;
         object.setattr(intern!(py, "attempt"), job.lease.attempt())?;
+        object.setattr(intern!(py, "_data"), PyTuple::empty(py))?;
         object.setattr(intern!(py, "_lease"), Lease(self.handle.with(job)))?;
         Ok(object.unbind())
     }
@@ -64,6 +65,11 @@ impl Context {
         object.setattr(intern!(py, "message_id"), record.message_id.as_deref())?;
         object.setattr(intern!(py, "schema_id"), record.schema_id())?;
         object.setattr(intern!(py, "_group"), self.group.get())?;
+        let schemas = self.handle.schemas();
+        object.setattr(
+            intern!(py, "_json"),
+            schemas.applies_to(record).then(|| Schemas(Arc::clone(schemas))),
+        )?;
         Ok(object)
     }
 }

@@ -140,6 +140,27 @@ impl Delivery {
     }
 }
 
+/// The schemas that a client has fetched for its records.
+#[pyclass(frozen)]
+struct Schemas(Arc<bindings::Schemas>);
+
+#[pymethods]
+impl Schemas {
+    fn to_json(
+        &self,
+        topic: &str,
+        value: &[u8],
+        schema_id: Option<i32>,
+        headers: Vec<(String, PyBackedBytes)>,
+    ) -> (Option<String>, Option<String>) {
+        let headers = headers.iter().map(|(name, value)| (name.as_str(), &value[..]));
+        match self.0.to_json(topic, value, schema_id, headers).transpose() {
+            Ok(text) => (text, None),
+            Err(defect) => (None, Some(defect)),
+        }
+    }
+}
+
 /// The lease of a job.
 #[pyclass(frozen)]
 struct Lease(bindings::Handle);
@@ -194,5 +215,5 @@ mod _native {
     #[pymodule_export]
     use super::shortcuts::{Sender, Source};
     #[pymodule_export]
-    use super::{Call, Delivery, Events, Handle, Lease, forked, partition_for, topic_name};
+    use super::{Call, Delivery, Events, Handle, Lease, Schemas, forked, partition_for, topic_name};
 }

@@ -6,6 +6,8 @@ import os
 import sys
 import time
 from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Any
 
 from packaging.version import Version
 
@@ -54,6 +56,21 @@ async def act_async(job: fc.Job) -> None:
 
 def read_user(job: fc.Job) -> None:
     job.json()["user"]
+
+
+@dataclass
+class Order:
+    cents: int
+
+
+def parse_order(value: Any) -> Order:
+    if value is None:
+        raise fc.Reject("no order")
+    return Order(value["cents"])
+
+
+def show_data(job: fc.Job) -> None:
+    raise fc.Reject(repr(job.data))
 
 
 def fail(job: fc.Job) -> None:

@@ -41,6 +41,13 @@ def test_a_wait_for_records_or_jobs(client: fc.Client, queue: Scratch, in_main_t
     assert [next(reader).value, next(consumer).value, receiver.receive()[0].value] == [b"v"] * 3
 
 
+def test_a_wait_for_a_job_to_end(client: fc.Client, queue: Scratch) -> None:
+    jobs = client.queue(queue.name)
+    address = jobs.send("v")
+    interrupt({"Queue.wait": partial(jobs.wait, address)})
+    assert jobs.job(address).state == "waiting"
+
+
 def test_a_wait_for_the_node(proxy: Proxy, queue: Scratch) -> None:
     name = queue.name
     queue.send("acknowledged", "extended")

@@ -112,8 +112,11 @@ def test_a_queue_adopts_a_workers_group_but_not_its_topic(client: fc.Client, cap
     assert client.describe_queue_group("adopted").max_deliveries == 2
     assert "topic adopted already exists and was not changed: partitions is 1" in caplog.text
     subscription = client.configure_queue_group("adopted", group="subscription", order="key")
-    client.queue("subscription").create(partitions=1)
-    assert "topics is ['adopted'] instead of ['subscription']" in caplog.text
+    caplog.clear()
+    client.queue("subscription").create()
+    assert caplog.messages == []
+    with pytest.raises(fc.AlreadyExistsError, match="topics"):
+        client.queue("subscription").create(topics=client.create_topic("unread", partitions=1).name)
     assert client.describe_queue_group("subscription") == subscription
     for name in ("subscription", "adopted"):
         assert "adopted" in client.queue(name).delete(force=True).kept_topics

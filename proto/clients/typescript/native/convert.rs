@@ -101,10 +101,8 @@ impl Context {
         owner: Option<&Handle>,
         value: Value,
     ) -> Result<Unknown<'env>> {
-        let wrap = |object| {
-            let owner = owner.expect("only the calls of a handle return objects");
-            NativeHandle { context: Rc::clone(self), handle: owner.with(object) }
-        };
+        let handle = || owner.expect("only the calls of a handle return objects and records");
+        let wrap = |object| NativeHandle { context: Rc::clone(self), handle: handle().with(object) };
         match value {
             Value::Null | Value::Duration(None) | Value::Delivery(_) => Null.into_unknown(env),
             Value::Bool(flag) => flag.into_unknown(env),
@@ -118,7 +116,7 @@ impl Context {
             Value::List(items) if matches!(items.first(), Some(Value::Record(_))) => {
                 let all =
                     items.iter().filter_map(|it| if let Value::Record(it) = it { Some(&**it) } else { None });
-                records::pack_all(env, all)?.into_unknown(env)
+                records::pack_all(env, handle().schemas(), all)?.into_unknown(env)
             }
             Value::List(items) | Value::Tuple(items) => {
                 let items = items.into_iter().map(|item| self.to_js(env, owner, item));
@@ -139,9 +137,11 @@ impl Context {
                 }
                 object.into_unknown(env)
             }
-            Value::Record(record) => records::pack(env, &mut std::iter::once(&*record))?.into_unknown(env),
+            Value::Record(record) => {
+                records::pack(env, handle().schemas(), &mut std::iter::once(&*record))?.into_unknown(env)
+            }
             Value::Job(job) => {
-                let record = records::pack(env, &mut std::iter::once(&job.record))?;
+                let record = records::pack(env, handle().schemas(), &mut std::iter::once(&job.record))?;
                 (record, job.lease.attempt(), wrap(job)).into_unknown(env)
             }
             Value::Object(object) => wrap(object).into_unknown(env),

@@ -4,7 +4,7 @@ use crate::convert::Context;
 use crate::outbox::Outbox;
 use crate::records::Cursor;
 use flotilla_bindings::{Call, Dialect, Handle, Job, Value};
-use napi::bindgen_prelude::{Object, ToNapiValue, Unknown};
+use napi::bindgen_prelude::{BufferSlice, Object, ToNapiValue, Unknown};
 use napi::{Env, Error, Result};
 use napi_derive::napi;
 use std::rc::Rc;
@@ -58,6 +58,23 @@ impl NativeHandle {
     pub fn delivery_id<'env>(&self, env: &'env Env) -> Result<Unknown<'env>> {
         let id = self.handle.downcast::<Job>().map(|job| job.lease.delivery_id().clone());
         self.context.to_js(env, None, id.into())
+    }
+
+    /// Returns the JSON text of a value with a schema, or null if the value is its own text. It works after `disconnect`.
+    #[napi]
+    pub fn to_json(
+        &self,
+        topic: String,
+        value: BufferSlice,
+        schema_id: Option<i32>,
+        headers: Vec<(String, BufferSlice)>,
+    ) -> Result<Option<String>> {
+        let headers = headers.iter().map(|(name, value)| (name.as_str(), &value[..]));
+        self.handle
+            .schemas()
+            .to_json(&topic, &value, schema_id, headers)
+            .transpose()
+            .map_err(Error::from_reason)
     }
 
     #[napi]

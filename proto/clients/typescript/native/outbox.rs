@@ -176,7 +176,7 @@ impl Topic {
                 Poll::Ready(Err(failure)) => {
                     refused.push((label.number, failure.clone()));
                     let is_own = is_about_arguments(&failure)
-                        || &*failure.reason == "BATCH_TOO_LARGE"
+                        || matches!(&*failure.reason, "BATCH_TOO_LARGE" | "INVALID_RECORD")
                         || (label.has_partition && &*failure.reason == "UNKNOWN_TOPIC_OR_PARTITION");
                     // The others would each repeat the lookup, and wait for its timeout.
                     if !is_own {

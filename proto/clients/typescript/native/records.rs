@@ -11,8 +11,9 @@
 //! | number of headers; then the name and the value of each | `i32`; string, bytes |
 //! | message ID | string |
 //! | schema ID, or -1 | `i32` |
+//! | 1 if `NativeHandle::to_json` must convert the value, or else 0 | `u8` |
 
-use flotilla_bindings::Handle;
+use flotilla_bindings::{Handle, Schemas};
 use flotilla_client::ConsumedRecord;
 use flotilla_client::types::{Offset, PartitionId, TopicName};
 use napi::bindgen_prelude::{BufferSlice, Either};
@@ -56,7 +57,7 @@ impl Cursor {
         let mut chunk = Vec::new();
         source.buffered(&mut |buffered| {
             let ahead = buffered.iter().inspect(|it| self.ahead.push_back(it.offset));
-            chunk = encode(&mut std::iter::once(&record).chain(ahead));
+            chunk = encode(self.handle.schemas(), &mut std::iter::once(&record).chain(ahead));
         });
         BufferSlice::copy_from(env, chunk).map(Either::B)
     }
@@ -64,11 +65,12 @@ impl Cursor {
 
 pub(crate) fn pack_all<'env, 'a>(
     env: &'env Env,
+    schemas: &Schemas,
     records: impl Iterator<Item = &'a ConsumedRecord>,
 ) -> Result<Vec<BufferSlice<'env>>> {
     let (mut records, mut chunks) = (records.peekable(), Vec::new());
     while records.peek().is_some() {
-        chunks.push(pack(env, &mut records)?);
+        chunks.push(pack(env, schemas, &mut records)?);
     }
     Ok(chunks)
 }
@@ -76,12 +78,13 @@ pub(crate) fn pack_all<'env, 'a>(
 /// Takes the records of one chunk.
 pub(crate) fn pack<'env>(
     env: &'env Env,
+    schemas: &Schemas,
     records: &mut dyn Iterator<Item = &ConsumedRecord>,
 ) -> Result<BufferSlice<'env>> {
-    BufferSlice::copy_from(env, encode(records))
+    BufferSlice::copy_from(env, encode(schemas, records))
 }
 
-fn encode(records: &mut dyn Iterator<Item = &ConsumedRecord>) -> Vec<u8> {
+fn encode(schemas: &Schemas, records: &mut dyn Iterator<Item = &ConsumedRecord>) -> Vec<u8> {
     let (mut chunk, mut topic) = (Vec::new(), None);
     while chunk.len() < CHUNK_BYTES
         && let Some(record) = records.next()
@@ -102,6 +105,7 @@ fn encode(records: &mut dyn Iterator<Item = &ConsumedRecord>) -> Vec<u8> {
         }
         put(&mut chunk, record.message_id.as_deref().map(str::as_bytes));
         chunk.extend(record.schema_id().unwrap_or(-1).to_le_bytes());
+        chunk.push(schemas.applies_to(record).into());
     }
     chunk
 }

@@ -14,7 +14,7 @@ export const TOPIC =
 const RETRIES =
   "maxDeliveries backoffMs backoffMaxMs backoffMultiplier backoffJitter deadLetterTopic deadLetterCopyValue";
 const FLOW = "maxInFlight order filter maxRate canaryPercent priorityBy fairBy maxInFlightPerTenant";
-export const POLICY = `leaseMs ${RETRIES} ${FLOW} settings`;
+export const POLICY = `start leaseMs ${RETRIES} ${FLOW} settings`;
 
 /** The names of the options must have been validated. */
 export function argumentsOf(options: QueueGroupOptions & Pick<SelectJobsOptions, "positions">): object {
@@ -34,7 +34,10 @@ export function argumentsOf(options: QueueGroupOptions & Pick<SelectJobsOptions,
 }
 
 export function positionOf(given: unknown): unknown {
-  return check.isPlainObject(given) ? [given.partition, given.offset] : given;
+  if (!check.isPlainObject(given)) return given;
+  const { topic, partition, offset } = given;
+  const hasAddress = typeof topic === "string" && typeof partition === "number" && typeof offset === "bigint";
+  return hasAddress ? addressOf({ topic, partition, offset }) : [partition, offset];
 }
 
 export function statusOf(job: JobStatus): JobStatus {

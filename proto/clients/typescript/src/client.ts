@@ -66,11 +66,11 @@ export class Client {
     this.#session = session;
   }
 
-  /** Returns the queue with this name, without a request. */
-  queue(name: string): Queue {
+  /** Returns the queue with this name, without a request. `T` is the type of its jobs, which only `decode` verifies. */
+  queue<T = api.JsonValue>(name: string, options: api.CodecOptions<T> = {}): Queue<T> {
     this.#session.checkOpen();
     const producer = (this.#queueProducer ??= new Producer(this.#session, {}, true));
-    return new Queue(name, this, this.#session, producer);
+    return new Queue(name, this, this.#session, producer, options);
   }
 
   /** Returns the queue groups by name, with their depth, rates and last error. */
@@ -150,7 +150,7 @@ export class Client {
   async listDeadLetters(topic: string, options: api.ListDeadLettersOptions = {}): Promise<DeadLetter[]> {
     check.options(options, "group filter limit signal");
     const letters = await call<NativeDeadLetter[]>(this.#session.handle, "list_dead_letters", { ...options, topic });
-    return letters.map((letter) => new DeadLetter(letter));
+    return letters.map((letter) => new DeadLetter(letter, this.#session.handle));
   }
 
   /** Delivers dead letters again. This has no timeout. After an interruption, you can repeat the call. */

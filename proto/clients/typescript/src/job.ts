@@ -4,7 +4,7 @@ import { call } from "./calls.js";
 import * as check from "./check.js";
 import { createError, invalid } from "./errors.js";
 import type { Handle } from "./native.js";
-import type { TopicPartitionOffset } from "./options.js";
+import type { JsonValue, TopicPartitionOffset } from "./options.js";
 import { addressOf, ConsumedRecord, type Fields } from "./records.js";
 
 /** @internal */
@@ -18,17 +18,27 @@ export interface Settlement {
   delayMs?: number;
 }
 
-/** A record that is leased to a worker or a receiver. */
-export class Job extends ConsumedRecord {
+/** A record that is leased to a worker or a receiver. `T` is the type of its `data`. */
+export class Job<T = JsonValue> extends ConsumedRecord {
   /** The number of failed attempts plus one. */
   readonly attempt: number;
   readonly #lease: JobLease;
+  #data: [T] | undefined;
 
   /** @internal */
   constructor(fields: Fields, attempt: number, group: string, lease: JobLease) {
     super(fields, group);
     this.attempt = attempt;
     this.#lease = lease;
+  }
+
+  /** In a handler, the result of the queue's `decode`. Without one, that of {@link json}. A test can assign it. */
+  get data(): T {
+    return (this.#data ??= [this.json() as T])[0];
+  }
+
+  set data(data: T) {
+    this.#data = [data];
   }
 
   /** Whether another worker may have received the record. Unlike `signal`, this also works in synchronous code. */

@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import type { FlotillaError } from "./errors.js";
+import type { ConsumedRecord } from "./records.js";
 
 export interface Addon {
   client(id: number, options: object): Handle;
@@ -19,6 +20,7 @@ export interface Handle {
   isLost(): boolean;
   isCancelled(): boolean;
   deliveryId(): Buffer;
+  toJson(topic: string, value: Buffer, schemaId: number | null, headers: ConsumedRecord["headers"]): string | null;
   unseenFailure(): FlotillaError | null;
   disconnect(): void;
 }

@@ -8,6 +8,10 @@ import type { Effect, JobState } from "./results.js";
 /** Bytes, or text that is sent as UTF-8. */
 export type Data = string | Uint8Array;
 
+/** A decoded JSON value. Like the result of `JSON.parse`, it is not checked. */
+// eslint-disable-next-line @typescript-eslint/no-explicit-any
+export type JsonValue = any;
+
 /** An end of a partition, an offset, or the first record that was appended at or after a time. */
 export type Position = "earliest" | "latest" | bigint | Date;
 
@@ -207,10 +211,15 @@ export interface WorkerOptions extends Pick<ReceiverOptions, "group" | "canary">
    * without waiting for the handler. Default: no limit.
    */
   handlerTimeoutMs?: number | undefined;
-  /** The circuit breaker, or `false` to disable it. */
+  /** The worker's own circuit breaker, or `false` for none. Default: that of the queue. */
   breaker?: (BreakerOptions | boolean) | undefined;
   /** Whether to stop once the group has no unsettled job, including delayed ones and those of other workers. Default false. */
   untilEmpty?: boolean | undefined;
+  /**
+   * For tests: whether the group's delayed and retrying jobs become due at once while this worker runs. It also disables
+   * the circuit breaker, unless that has `failures`. Default false.
+   */
+  skipDelays?: boolean | undefined;
   /** How long running handlers have to finish before their jobs are released. Default 30 s. */
   shutdownTimeoutMs?: number | undefined;
   /** Whether SIGTERM and SIGINT stop the worker instead of terminating the process. Default true. */
@@ -222,15 +231,15 @@ export interface WorkerOptions extends Pick<ReceiverOptions, "group" | "canary">
 }
 
 /**
- * After consecutive failed attempts, a worker pauses. It then runs one job as a probe, and resumes if that succeeds.
- * In a group with `fairBy`, one tenant's failures pause only that tenant, and count once for the worker.
+ * After consecutive failed attempts, the nodes deliver only probes, until one succeeds. With other values than the
+ * defaults, the worker has its own breaker instead of the queue's.
  */
 export interface BreakerOptions {
   /** The number of consecutive failures that starts a pause. Default 10. */
   failures?: number | undefined;
   /** The first pause. It doubles after each failed probe. Default 1 s. */
   pauseMs?: number | undefined;
-  /** The longest pause. Default 60 s. */
+  /** The longest pause. Default 10 s. */
   pauseMaxMs?: number | undefined;
 }
 
@@ -258,6 +267,8 @@ export interface ChangeOptions extends CallOptions {
 
 /** An omitted setting keeps its value. The defaults apply to a new group. */
 export interface QueueGroupOptions extends ChangeOptions, Pick<GetJobOptions, "group"> {
+  /** Where the group starts in the topics that are new to it. A time must be in the past. Default `oldest`. */
+  start?: ("end" | "oldest" | Date) | undefined;
   /** The lease of workers and receivers that request none, from 100 ms to 12 h. Default 30 s. */
   leaseMs?: number | undefined;
   /** The number of failed attempts after which a job is dead-lettered. Default 5. */
@@ -299,12 +310,14 @@ export interface QueueGroupOptions extends ChangeOptions, Pick<GetJobOptions, "g
 
 /** Where a job is stored. Receipts, jobs and their statuses have these fields. */
 export interface JobPosition {
+  /** Required if the queue reads several topics. */
+  readonly topic?: string | undefined;
   readonly partition: number;
   readonly offset: bigint;
 }
 
 export interface GetJobOptions extends CallOptions {
-  /** Default: the name of the topic. */
+  /** Without it, the call takes a queue's name in place of the topic, also if that queue reads other topics. */
   group?: string | undefined;
 }
 
@@ -438,7 +451,29 @@ export interface DeleteTopicOptions extends ChangeOptions {
 }
 
 /** The policy of the group and the settings of the topic. */
-export interface QueueOptions extends Omit<QueueGroupOptions, "group">, TopicOptions {}
+export interface QueueOptions extends Omit<QueueGroupOptions, "group">, TopicOptions {
+  /**
+   * The existing topics that the queue reads, usually with a `filter`. It excludes the settings of a topic. Default: a
+   * topic with the queue's name.
+   */
+  topics?: string | readonly string[] | undefined;
+}
+
+/** Converts between an application's jobs and JSON values. */
+export interface CodecOptions<T> {
+  /** Converts the argument of `Queue.send` to a value for `JSON.stringify`. */
+  encode?: ((job: T) => unknown) | undefined;
+  /**
+   * Converts a JSON value to `job.data` before each call of a handler, as the `parse` of a Zod schema does. If it throws,
+   * the attempt fails, or ends as `Reject`, `Retry` or `Release` selects.
+   */
+  decode?: ((value: JsonValue) => T) | undefined;
+}
+
+export interface WaitOptions extends CallOptions {
+  /** After this time, the current states are returned. Default: no limit. */
+  timeoutMs?: number | undefined;
+}
 
 export type JobOptions = Omit<RecordOptions, "ttlMs" | "timestampMs">;
 

@@ -1,9 +1,10 @@
 // The producer, and the mapping of keys to partitions.
 
-import { addon, callNow } from "./calls.js";
+import { addon, call, callNow } from "./calls.js";
 import * as check from "./check.js";
 import type * as api from "./index.js";
 import type { Data, Receipt } from "./index.js";
+import type { Handle } from "./native.js";
 import { Outbox, PRODUCER_OPTIONS, producerArguments } from "./outbox.js";
 import type { Session } from "./session.js";
 
@@ -14,13 +15,20 @@ export function partitionFor(key: Data, partitions: number, partitioner: api.Par
 
 /** An idempotent producer, which stores the records of each partition once and in the order of the calls. */
 export class Producer {
+  readonly #handle: Handle;
   readonly #outbox: Outbox;
 
-  /** @internal With `sendsJobs`, the node creates the queue group of a topic that has none. */
+  /** @internal With `sendsJobs`, it takes the names of queues in place of topics, and values as JSON. */
   constructor(session: Session, options: api.ProducerOptions, sendsJobs = false) {
     check.options(options, PRODUCER_OPTIONS);
     const args = { ...producerArguments(options), sendsJobs };
-    this.#outbox = new Outbox(session, callNow(session.handle, "producer", args), options);
+    this.#handle = callNow(session.handle, "producer", args);
+    this.#outbox = new Outbox(session, this.#handle, options);
+  }
+
+  /** @internal Returns the topic of a queue's jobs. After a send, this needs no request. */
+  topicOf(queue: string): Promise<string> {
+    return call(this.#handle, "queue_topic", { name: queue });
   }
 
   /**

@@ -8,17 +8,25 @@ import { describe, invalid } from "./errors.js";
 import type * as api from "./index.js";
 import { addressOf } from "./records.js";
 import type { Session } from "./session.js";
+import { Worker } from "./worker.js";
 
-/** A topic with a queue group of the same name, whose jobs are JSON values. It needs no closing. */
-export class Queue {
+/** A queue group whose jobs are JSON values. It reads a topic of the same name, or other topics. It needs no closing. */
+export class Queue<T = api.JsonValue> {
   readonly #name: string;
   readonly #client: api.Client;
   readonly #session: Session;
   readonly #producer: api.Producer;
+  readonly #codec: api.CodecOptions<T>;
 
   /** @internal */
-  constructor(name: string, client: api.Client, session: Session, producer: api.Producer) {
+  constructor(name: string, client: api.Client, session: Session, producer: api.Producer, codec: api.CodecOptions<T>) {
     addon.checkTopic("name", name);
+    check.options(codec, "encode decode");
+    for (const [option, convert] of Object.entries(codec)) {
+      const isPlain = typeof convert === "function" && !types.isAsyncFunction(convert);
+      check.that(option, convert, isPlain || convert === undefined, "a function that is not async");
+    }
+    this.#codec = { ...codec };
     this.#name = name;
     this.#client = client;
     this.#session = session;
@@ -26,32 +34,52 @@ export class Queue {
   }
 
   /**
-   * Creates the topic and the group, unless they exist. An existing one is not changed. A given setting that differs
+   * Creates the group and, without `topics`, its topic, unless they exist. An existing one is not changed. A given setting that differs
    * causes a warning, or `AlreadyExistsError` if jobs could be lost, repeated or reordered.
    * A group that a worker has created gets the given settings.
    */
-  create(options: api.QueueOptions = {}): Promise<api.Changed> {
-    const names = `${admin.TOPIC} ${admin.POLICY} ${admin.CHANGE}` as const;
+  create(options: api.QueueOptions = {}): Promise<api.QueueCreation> {
+    const names = `topics ${admin.TOPIC} ${admin.POLICY} ${admin.CHANGE}` as const;
     return this.#session.request("create_queue", options, names, { name: this.#name });
   }
 
-  /** Stores a job as JSON, and resolves with its address, such as `emails/0@3`. Concurrent calls share batches. */
-  async send(job: unknown, options: api.JobOptions = {}): Promise<string> {
+  /**
+   * Stores a job as JSON, and resolves with its address, such as `emails/0@3`. Concurrent calls share batches. The job is
+   * converted to the topic's schema, and other queues of that topic receive it too. If this queue's filter would skip it,
+   * it rejects with `InvalidArgumentError`.
+   */
+  async send(job: T, options: api.JobOptions = {}): Promise<string> {
     check.options(options, "key headers messageId routingKey delayMs expireAfterMs");
-    return addressOf(await this.#producer.send(this.#name, encode(job), options));
+    const value = stringify(this.#codec.encode ? this.#codec.encode(job) : job);
+    const receipt = await this.#producer.send(this.#name, value, options);
+    return addressOf({ ...receipt, topic: await this.#producer.topicOf(this.#name) });
   }
 
-  /** Runs a worker, as `Client.work` does. In the handler, `job.json()` returns the value that was sent. */
-  async work(handler: api.WorkerOptions["handler"], options: api.QueueWorkerOptions = {}): Promise<void> {
+  /** Runs a worker, as `Client.work` does. In the handler, `job.data` is the value that was sent. */
+  async work(handler: (job: api.Job<T>) => unknown, options: api.QueueWorkerOptions = {}): Promise<void> {
     const isValid = check.isPlainObject(options) && !("group" in options || "handler" in options);
     check.that("options", options, isValid, "an object without group and handler, such as { concurrency }");
-    await this.#client.work(this.#name, { ...options, handler });
+    await new Worker(this.#session, this.#name, { ...options, handler }, this.#codec.decode).run();
   }
 
   /** Returns the state of a job, with its last error. */
   async job(address: string | api.JobPosition, options: api.CallOptions = {}): Promise<api.JobStatus> {
     check.options(options, "signal");
     return this.#client.getJob(this.#name, address, options);
+  }
+
+  /**
+   * Waits until a job has ended, and returns its state and last error. After `timeoutMs`, it returns the current state
+   * instead, so check `isFinal`. Ending the wait does not affect the job.
+   */
+  wait(address: string | api.JobPosition, options?: api.WaitOptions): Promise<api.JobStatus>;
+  /** Waits for all these jobs, and returns their states in the same order. */
+  wait(addresses: readonly (string | api.JobPosition)[], options?: api.WaitOptions): Promise<api.JobStatus[]>;
+  async wait(given: unknown, options: api.WaitOptions = {}): Promise<unknown> {
+    const args = { name: this.#name, positions: [given].flat().map(admin.positionOf) };
+    const jobs: api.JobStatus[] = await this.#session.request("wait_jobs", options, "timeoutMs signal", args);
+    const statuses = jobs.map(admin.statusOf);
+    return Array.isArray(given) ? statuses : statuses[0];
   }
 
   /** Runs a dead, retrying or delayed job now, and returns the state that it had. See `Client.retryJob`. */
@@ -91,7 +119,7 @@ export class Queue {
   }
 }
 
-function encode(job: unknown): string {
+function stringify(job: unknown): string {
   let defect = `it is of type ${types.isUint8Array(job) ? "Uint8Array" : typeof job}`;
   try {
     const text = types.isUint8Array(job) ? undefined : (JSON.stringify(job) as string | undefined);
@@ -100,7 +128,9 @@ function encode(job: unknown): string {
   } catch (error) {
     defect = describe(error);
   }
-  throw invalid(`the job cannot be encoded as JSON (${defect}): convert that value, or send bytes with a producer`);
+  throw invalid(
+    `the job cannot be encoded as JSON (${defect}): convert that value in the queue's encode, or send bytes with a producer`,
+  );
 }
 
 /** `JSON.stringify` writes `{}` for a `Promise`, a `Map`, an `Error` and other built-in objects. */

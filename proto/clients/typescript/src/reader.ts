@@ -32,7 +32,7 @@ export abstract class Poller implements AsyncIterable<ConsumedRecord> {
   readonly #slice = new TimeSlice();
   readonly #cursor: ReturnType<Handle["cursor"]>;
   /** The cursor's last chunk. */
-  #chunk = new Chunk(Buffer.alloc(0));
+  #chunk: Chunk;
 
   /** @internal */
   constructor(session: Session, handle: Handle, group?: string) {
@@ -40,6 +40,7 @@ export abstract class Poller implements AsyncIterable<ConsumedRecord> {
     this.handle = handle;
     this.#group = group;
     this.#cursor = handle.cursor();
+    this.#chunk = new Chunk(Buffer.alloc(0), session.handle);
     session.receivers.add(this);
   }
 
@@ -110,7 +111,7 @@ export abstract class Poller implements AsyncIterable<ConsumedRecord> {
     if (this.isClosed || this.#slice.hasEnded || this.mustPrepare?.()) return undefined;
     const advanced = this.#cursor.advance();
     if (advanced === false) return undefined;
-    if (advanced !== true) this.#chunk = new Chunk(advanced);
+    if (advanced !== true) this.#chunk = new Chunk(advanced, this.session.handle);
     return new ConsumedRecord(this.#chunk.next(), this.#group);
   }
 
@@ -130,7 +131,7 @@ export abstract class Poller implements AsyncIterable<ConsumedRecord> {
       }
       const records = [];
       for (const bytes of polled ?? []) {
-        for (const chunk = new Chunk(bytes); !chunk.hasEnded;) {
+        for (const chunk = new Chunk(bytes, this.session.handle); !chunk.hasEnded;) {
           records.push(new ConsumedRecord(chunk.next(), this.#group));
         }
       }

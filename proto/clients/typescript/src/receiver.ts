@@ -23,7 +23,7 @@ export class ReceivedJob extends Job {
 
   /** @internal */
   constructor([record, attempt, handle]: NativeJob, group: string, receiver: Receiver) {
-    const fields = new Chunk(record).next();
+    const fields = new Chunk(record, handle).next();
     super(fields, attempt, group, new Lease(handle, fields, receiver.watched));
     this.#receiver = receiver;
   }

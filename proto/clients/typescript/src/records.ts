@@ -2,7 +2,8 @@
 
 import * as check from "./check.js";
 import { describe, invalid } from "./errors.js";
-import type { TopicPartitionOffset } from "./options.js";
+import type { Handle } from "./native.js";
+import type { JsonValue, TopicPartitionOffset } from "./options.js";
 import { inProcessSpan } from "./tracing.js";
 
 const ROUTING_KEY = "routing-key";
@@ -12,16 +13,21 @@ const UTF8 = new TextDecoder("utf-8", { fatal: true });
 export type Fields = Pick<
   ConsumedRecord,
   "topic" | "partition" | "offset" | "value" | "key" | "headers" | "timestampMs" | "messageId" | "schemaId"
->;
+> & { readonly schemas?: Schemas | undefined };
+
+/** @internal Any handle of the client that has received a record. */
+type Schemas = Pick<Handle, "toJson">;
 
 /** @internal Reads records in the format of native/records.rs. Their bytes are views of the chunk. */
 export class Chunk {
   readonly #bytes: Buffer;
   readonly #view: DataView;
+  readonly #schemas: Schemas;
   #at = 0;
   #topic = "";
 
-  constructor(bytes: Buffer) {
+  constructor(bytes: Buffer, schemas: Schemas) {
+    this.#schemas = schemas;
     this.#bytes = bytes;
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   }
@@ -54,6 +60,7 @@ export class Chunk {
       timestampMs,
       messageId,
       schemaId: schemaId < 0 ? null : schemaId,
+      schemas: this.#bytes[this.#at++] === 1 ? this.#schemas : undefined,
     };
   }
 
@@ -86,6 +93,8 @@ export class ConsumedRecord implements TopicPartitionOffset {
   readonly messageId: string | null;
   readonly schemaId: number | null;
   readonly #group: string | undefined;
+  /** Set if the value has a schema. It is converted on demand, because the application may have its own deserializer. */
+  readonly #schemas: Schemas | undefined;
 
   /** @internal */
   constructor(fields: Fields, group: string | undefined) {
@@ -99,6 +108,7 @@ export class ConsumedRecord implements TopicPartitionOffset {
     this.messageId = fields.messageId;
     this.schemaId = fields.schemaId;
     this.#group = group;
+    this.#schemas = fields.schemas;
   }
 
   /** The topic, partition and offset, such as `emails/0@3`. */
@@ -115,11 +125,11 @@ export class ConsumedRecord implements TopicPartitionOffset {
     return this.headers.findLast(([key]) => key === name)?.[1] ?? null;
   }
 
-  /** Decodes the value as JSON, or throws `InvalidArgumentError`. Like `JSON.parse`, it does not check the type. */
-  // eslint-disable-next-line @typescript-eslint/no-explicit-any
-  json(): any {
+  /** Decodes the value as JSON, with its schema if it has one, or throws `InvalidArgumentError`. */
+  json(): JsonValue {
     try {
-      return JSON.parse(UTF8.decode(this.value ?? undefined));
+      const text = this.value && this.#schemas?.toJson(this.topic, this.value, this.schemaId, this.headers);
+      return JSON.parse(text ?? UTF8.decode(this.value ?? undefined));
     } catch (error) {
       throw invalid(
         `the value of ${this.address} is not JSON: ${this.value?.length ? describe(error) : "it is empty"}`,
@@ -159,8 +169,8 @@ export class DeadLetter extends ConsumedRecord {
   readonly hasContent: boolean;
 
   /** @internal */
-  constructor(native: NativeDeadLetter) {
-    super(new Chunk(native.record).next(), native.group);
+  constructor(native: NativeDeadLetter, schemas: Schemas) {
+    super(new Chunk(native.record, schemas).next(), native.group);
     this.cause = native.cause;
     this.reason = native.reason;
     this.stack = native.stack || null;

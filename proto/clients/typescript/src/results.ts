@@ -48,7 +48,7 @@ export interface Changed {
 }
 
 /** A queue group with its effective settings. */
-export interface QueueGroup extends Effective<api.QueueGroupOptions, "group" | keyof api.ChangeOptions> {
+export interface QueueGroup extends Effective<api.QueueGroupOptions, "group" | "start" | keyof api.ChangeOptions> {
   readonly name: string;
   readonly topics: readonly string[];
   /** Every setting that is set, by name. The policy is not included. */
@@ -84,6 +84,13 @@ export interface QueueOverview extends Pick<QueueGroup, "name" | "topics">, Pick
   readonly partial: boolean;
 }
 
+export interface QueueCreation extends Changed {
+  /** The number of stored records that the new queue will receive. `null` if it already existed, or if that is unknown. */
+  readonly existingRecords: number | null;
+  /** Whether that number is exact instead of an upper bound. */
+  readonly exact: boolean;
+}
+
 export interface QueueDeletion extends Changed {
   readonly deletedTopics: readonly string[];
   /** The topics that remain, each with the reason. */
@@ -98,7 +105,7 @@ export interface JobCounts {
   readonly acquired: number;
   /** Waiting for their backoff or their delivery time. */
   readonly delayed: number;
-  /** Waiting for an earlier job with the same key, or for the end of a transaction. */
+  /** Waiting for other jobs with the same key or tenant, or for the end of a transaction. */
   readonly blocked: number;
   /** Failed or expired, and not yet stored as dead letters. */
   readonly archiving: number;
@@ -151,9 +158,11 @@ export type JobState = [
 ][number];
 
 /** The state of a job in one queue group. Finished, cancelled and skipped jobs have no attempts, error or worker. */
-export interface JobStatus extends api.JobPosition, Pick<api.ConsumedRecord, "topic" | "address" | "messageId"> {
+export interface JobStatus extends api.TopicPartitionOffset, Pick<api.ConsumedRecord, "address" | "messageId"> {
   /** `unspecified` for a state that is newer than this package. */
   readonly state: JobState | "unspecified";
+  /** Whether it has ended, so that only an operator can change its state. Only `finished` is a success. */
+  readonly isFinal: boolean;
   /** The failed attempts, plus the running one. */
   readonly attempts: number;
   /** The first 256 bytes of the reason of the last failed attempt. */

@@ -16,7 +16,7 @@ export const CLOSE_TIMEOUT_MS = 10_000;
 
 type Resource = Pick<Outbox, "close">;
 
-export type Notice = [worker: number, kind: "settled" | "timed_out" | "empty", Buffer | null, FlotillaError | null];
+export type Notice = [worker: number, kind: "settled" | "timed_out" | "ended", Buffer | null, FlotillaError | null];
 
 const open = new Set<Session>();
 

@@ -1,10 +1,10 @@
-// Runs handlers and shuts them down. The Rust client extends the leases, and applies the timeout and the circuit breaker.
+// Runs handlers and shuts them down. The Rust client extends the leases, and applies the timeout.
 
 import { types } from "node:util";
 import { call, callNow, deliverEvents, hold } from "./calls.js";
 import * as check from "./check.js";
 import { HandlerSends } from "./delivery.js";
-import { closed, type FlotillaError } from "./errors.js";
+import { closed, type FlotillaError, invalid } from "./errors.js";
 import { detailsOf, reasonOf, stackOf } from "./failure.js";
 import { isCancellation, isOutcome, Job, Lease, Release, type Settlement, settlementOf } from "./job.js";
 import type { Handle, NativeJob } from "./native.js";
@@ -19,7 +19,7 @@ import { Condition, deferred, now, onAbort, onTermination, TimeSlice } from "./w
 const ABORT_TIMEOUT_MS = 1000;
 /** How much earlier the Rust client's timer may have started than a handler. */
 const TIMER_TOLERANCE_MS = 5;
-const FLOW_OPTIONS = "concurrency prefetch leaseMs filter canary handlerTimeoutMs breaker";
+const FLOW_OPTIONS = "concurrency prefetch leaseMs filter canary handlerTimeoutMs breaker skipDelays";
 const STOP_OPTIONS = "untilEmpty shutdownTimeoutMs handleSignals signal";
 
 let lastId = 0;
@@ -58,6 +58,7 @@ export class Worker {
     private readonly session: Session,
     topics: string | readonly string[],
     options: WorkerOptions,
+    private readonly decode?: (value: unknown) => unknown,
   ) {
     check.options(options, `handler group onSettled ${FLOW_OPTIONS} ${STOP_OPTIONS}`);
     const { handler, onSettled, breaker = true, handleSignals = true, ...rest } = options;
@@ -148,7 +149,7 @@ export class Worker {
 
   #createTask([record, attempt, handle]: NativeJob): Task {
     const { handlerTimeoutMs: timeoutMs, onSettled } = this.#options;
-    const fields = new Chunk(record).next();
+    const fields = new Chunk(record, handle).next();
     const lease = new Lease(handle, fields);
     const task = {
       job: new Job(fields, attempt, this.#group, lease),
@@ -179,6 +180,7 @@ export class Worker {
     const limit = (work: unknown) => (expiry ? Promise.race([work, expiry.promise]) : work);
     const sends = new HandlerSends();
     let result, hasSent;
+    if (this.decode) job.data = decoded(job, this.decode);
     try {
       result = await this.session.closer.invoke(() => limit(sends.call(() => this.#options.handler(job))));
     } finally {
@@ -221,7 +223,7 @@ export class Worker {
   #receive([, kind, deliveryId, error]: Notice): void {
     const id = deliveryId?.toString("hex") ?? "";
     const task = this.#noticed.get(id);
-    if (kind === "empty") {
+    if (kind === "ended") {
       if (error) this.#fail(error);
       else this.#stopping.abort();
     } else if (task && kind === "timed_out") {
@@ -248,5 +250,14 @@ export class Worker {
   #fail(error: unknown): void {
     this.#failure ??= { error };
     this.#stopping.abort();
+  }
+}
+
+function decoded(job: Job, decode: (value: unknown) => unknown): unknown {
+  const value: unknown = job.json();
+  try {
+    return decode(value);
+  } catch (cause) {
+    throw isOutcome(cause) ? cause : Object.assign(invalid("decode failed"), { cause });
   }
 }

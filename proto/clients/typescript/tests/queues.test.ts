@@ -137,8 +137,11 @@ describe("a queue", { skip }, () => {
     await client.createTopic("subscribed");
     await client.configureQueueGroup("subscribed", { group: "subscription", order: "key" });
     const before = await client.describeQueueGroup("subscription");
-    await queue.create({ partitions: 1 });
-    assert.match(warnings.join(), /topics is \["subscribed"\] instead of \["subscription"\]/);
+    warnings.length = 0;
+    await queue.create();
+    assert.deepEqual(warnings, []);
+    await client.createTopic("unread", { partitions: 1 });
+    await assert.rejects(queue.create({ topics: "unread" }), { name: "AlreadyExistsError", message: /topics/ });
     assert.deepEqual(await client.describeQueueGroup("subscription"), before);
     await assert.rejects(client.describeTopic("subscription"), { name: "NotFoundError" });
   });

@@ -41,6 +41,7 @@ __all__ = [
     "Producer",
     "ProducerOptions",
     "Queue",
+    "QueueCreation",
     "QueueDeletion",
     "QueueDepth",
     "QueueGroup",

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Generic, Literal, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack, overload
 
 from . import _arguments, _check, _native, _tracing
 from ._consumers import ConsumerCore, Poller, ReaderCore, ReceiverCore
@@ -38,6 +38,7 @@ from ._types import (
     JobStatus,
     NewRecord,
     Position,
+    QueueCreation,
     QueueDeletion,
     QueueDepth,
     QueueGroup,
@@ -46,6 +47,7 @@ from ._types import (
     Record,
     Rescheduling,
     Schedule,
+    T,
     Topic,
     TopicPartition,
     address_of,
@@ -92,7 +94,7 @@ class Client(_Closeable[Session]):
     and when it is garbage collected with its producers. If a send has failed and no call has raised its error, the process
     exits with code 1.
 
-    In the calls for queue groups, `group` defaults to the name of the topic.
+    Without `group`, the calls for queue groups take a queue's name in place of the topic, also if it reads other topics.
 
     A change that would delete more than it names raises `InvalidArgumentError`, unless `confirm` is True or lists all its
     effects. With `dry_run`, it changes nothing, and the result has those `effects`.
@@ -102,9 +104,16 @@ class Client(_Closeable[Session]):
         self._usage = Usage(core)
         super().__init__(core)
 
-    def queue(self, name: str) -> "Queue":
-        """Returns the queue with this name, without a request. See `Queue`."""
-        return Queue(self, name)
+    def queue(
+        self, name: str, *, encode: Callable[[T], object] | None = None, decode: Callable[[Any], T] | None = None
+    ) -> "Queue[T]":
+        """Returns the queue with this name, without a request. See `Queue`.
+
+        `encode` converts the argument of `Queue.send` to a JSON value, as `dataclasses.asdict` does. `decode` converts a
+        JSON value to `Job.data` before each call of a handler, as Pydantic's `model_validate` does. If it raises, the attempt
+        fails, or ends as `Reject`, `Retry` or `Release` selects. With `processes=True`, it must be importable.
+        """
+        return Queue(self, name, encode, decode)
 
     def list_queues(self) -> list[QueueOverview]:
         """Returns the queue groups by name, with their depth, rates and last error."""
@@ -241,15 +250,17 @@ class Client(_Closeable[Session]):
 
         With `republish`, they are appended to the topic for all groups. `rate` limits the records per second.
         """
-        chosen = _arguments.letters(topic, group, letters, filter)
-        return _arguments.letters_done(complete(self._core.call("replay_dead_letters", republish=republish, rate=rate, **chosen)))
+        calls = _arguments.letters(topic, group, letters, filter)
+        return _arguments.letters_done(
+            [complete(self._core.call("replay_dead_letters", republish=republish, rate=rate, **chosen)) for chosen in calls]
+        )
 
     def purge_dead_letters(
         self, topic: str, *, group: str | None = None, letters: Iterable[DeadLetter] | None = None, filter: str | None = None
     ) -> int:
         """Permanently deletes these dead letters, those that match a filter, or else all. Returns their number."""
-        chosen = _arguments.letters(topic, group, letters, filter)
-        return _arguments.letters_done(complete(self._core.call("purge_dead_letters", **chosen)))
+        calls = _arguments.letters(topic, group, letters, filter)
+        return _arguments.letters_done([complete(self._core.call("purge_dead_letters", **chosen)) for chosen in calls])
 
     def get_job(self, topic: str, position: JobPosition, *, group: str | None = None) -> JobStatus:
         """Returns the state of the job at an address, at a receipt's position or at (partition, offset), without a scan."""
@@ -365,14 +376,21 @@ class Client(_Closeable[Session]):
         return complete(self._core.change("delete_schedule", dry_run, confirm, name=name))
 
 
-class Queue:
-    """A topic with a queue group of the same name, whose jobs are JSON values. It needs no closing."""
+class Queue(Generic[T]):
+    """A queue group whose jobs are JSON values. It reads a topic of the same name, or other topics. It needs no closing."""
 
-    def __init__(self, client: Client, name: str) -> None:
+    def __init__(
+        self, client: Client, name: str, encode: Callable[[T], object] | None, decode: Callable[[Any], T] | None
+    ) -> None:
+        _check.converter("encode", encode)
+        _check.converter("decode", decode)
         self._client, self._core, self._name = client, client._core, _native.topic_name(name)
+        self._encode, self._decode = encode, decode
 
-    def create(self, *, dry_run: bool = False, confirm: Confirm = False, **options: Unpack[QueueOptions]) -> Changed:
-        """Creates the topic and the group, unless they exist. See `QueueOptions`.
+    def create(
+        self, *, dry_run: bool = False, confirm: Confirm = False, **options: Unpack[QueueOptions]
+    ) -> QueueCreation:
+        """Creates the group and, without `topics`, its topic, unless they exist. See `QueueOptions`.
 
         An existing one is not changed. A given setting that differs causes a warning, or `AlreadyExistsError` if jobs could be
         lost, repeated or reordered. A group that a worker has created gets the given settings.
@@ -383,7 +401,7 @@ class Queue:
 
     def send(
         self,
-        job: object,
+        job: T,
         *,
         key: Data | None = None,
         headers: Headers | None = None,
@@ -394,11 +412,13 @@ class Queue:
     ) -> str:
         """Stores a job as JSON, and returns its address, such as "emails/0@3". `NewRecord` describes the arguments.
 
-        It waits for the acknowledgement. Concurrent calls share batches.
+        It waits for the acknowledgement. Concurrent calls share batches. The job is converted to the topic's schema, and other
+        queues of that topic receive it too. If this queue's filter would skip it, it raises `InvalidArgumentError`.
         """
-        delivery = self._client._queue_producer.send(
+        producer = self._client._queue_producer
+        delivery = producer.send(
             self._name,
-            encode_job(job),
+            encode_job(job if self._encode is None else self._encode(job)),
             key=key,
             headers=headers,
             message_id=message_id,
@@ -406,15 +426,35 @@ class Queue:
             delay=delay,
             expire_after=expire_after,
         )
+        delivery._topic = complete(self._core.result(producer._core.handle.call("queue_topic", {"name": self._name})))
         return address_of(delivery.result())
 
-    def work(self, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]) -> None:
-        """Runs a `Worker`. In the handler, `Job.json` returns the value that was sent. See `WorkerOptions`."""
-        self._client.work(self._name, handler=handler, **options)
+    def work(self, handler: Callable[[Job[T]], object], **options: Unpack[WorkerOptions]) -> None:
+        """Runs a `Worker`. In the handler, `Job.data` is the value that was sent. See `WorkerOptions`."""
+        from ._worker.worker import WorkerCore  # Slow to import.
+
+        Worker(WorkerCore(self._core, self._name, None, handler, options, self._decode)).run()
 
     def job(self, address: JobPosition) -> JobStatus:
         """Returns the state of a job, with its last error."""
         return self._client.get_job(self._name, address)
+
+    @overload
+    def wait(self, addresses: JobPosition, timeout: Duration | None = None) -> JobStatus: ...  # type: ignore[overload-overlap]
+
+    @overload
+    def wait(self, addresses: Iterable[JobPosition], timeout: Duration | None = None) -> list[JobStatus]: ...
+
+    def wait(self, addresses: Any, timeout: Duration | None = None) -> JobStatus | list[JobStatus]:
+        """Waits until one job or several have ended, and returns their states and last errors, in the same order.
+
+        After `timeout`, it returns the current states instead, so check `JobStatus.is_final`. Ending the wait does not affect
+        the jobs.
+        """
+        is_one = _arguments.is_one_position(addresses)
+        positions = _arguments.positions_of("addresses", [addresses] if is_one else addresses)
+        jobs = complete(self._core.call("wait_jobs", name=self._name, positions=positions, timeout=timeout))
+        return jobs[0] if is_one else jobs
 
     def retry(self, address: JobPosition) -> JobState:
         """Runs a dead, retrying or delayed job now, and returns the state that it had. See `Client.retry_job`."""
@@ -602,7 +642,7 @@ class Worker:
 
     Returning from the handler acknowledges the job, once the records that the handler has sent are stored. An exception,
     or a failed send whose result the handler has not read, is logged, and the job is retried after the group's backoff.
-    Raise `Retry`, `Reject` or `Release` to select an outcome. Consecutive failures pause the worker.
+    Raise `Retry`, `Reject` or `Release` to select an outcome. Consecutive failures pause the deliveries.
     """
 
     def __init__(self, core: "WorkerCore") -> None:

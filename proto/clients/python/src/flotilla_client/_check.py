@@ -1,5 +1,6 @@
 """Validates the arguments that only Python sees. The native module validates the others."""
 
+import inspect
 import reprlib
 from collections.abc import Mapping
 from datetime import timedelta
@@ -32,6 +33,11 @@ def seconds(what: str, value: object, low: float = 0.001, high: float = 365 * DA
 
 def timeout(value: object) -> float | None:
     return None if value is None else seconds("timeout", value, 0)
+
+
+def converter(what: str, value: object) -> None:
+    if value is not None and (not callable(value) or inspect.iscoroutinefunction(value)):
+        raise wrong_type(what, value, "a plain function with one parameter")
 
 
 def flag(what: str, value: object) -> bool:

@@ -1,6 +1,6 @@
 """The binding of the Rust client. A method whose result is not ready returns a `Call`, for which a `Mode` waits."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, final
 
 from ._errors import FlotillaError
@@ -48,6 +48,13 @@ class Lease:
     def is_cancelled(self) -> bool: ...
     @property
     def delivery_id(self) -> bytes: ...
+
+@final
+class Schemas:
+    def to_json(
+        self, topic: str, value: bytes, schema_id: int | None, headers: Sequence[tuple[str, bytes]]
+    ) -> tuple[str | None, str | None]:
+        """Returns the fields of a `Conversion`."""
 
 class Sender:
     """Has a faster `send`, which calls `_send` unless the record is plain and can be buffered at once."""

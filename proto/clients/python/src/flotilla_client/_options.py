@@ -1,6 +1,7 @@
 """The keyword arguments that the blocking and asyncio APIs share."""
 
 from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
 from os import PathLike
 from typing import Literal, TypedDict
 
@@ -150,12 +151,15 @@ class WorkerOptions(LeaseOptions, total=False):
             Default False.
         handler_timeout: The time after which a job fails its attempt. A process is then killed, and a task is cancelled.
             A thread cannot be ended: it is replaced, and sees `Job.lease_lost`. Default: none.
-        breaker_failures: The number of consecutive failed attempts that pause the worker, or 0 to never pause. Default 10.
-            In a group with `fair_by`, one tenant's failures pause only that tenant, and count once for the worker.
+        breaker_failures: The number of consecutive failed attempts after which the nodes deliver only probes. 0 exempts the
+            worker from the circuit breaker. Default 10. With other values than the defaults of the three breaker options, the
+            worker has its own breaker instead of the queue's.
         breaker_pause: The time until one job is tried as a probe. It doubles after each failed probe. Default 1 s.
-        breaker_pause_max: The limit of that time, at most 1 h. Default 60 s.
+        breaker_pause_max: The limit of that time, at most 1 h. Default 10 s.
         until_empty: Whether to stop once the group has no unsettled jobs, including delayed ones and those of other
             workers. Default False.
+        skip_delays: For tests: whether the group's delayed and retrying jobs become due at once while this worker runs. It
+            also changes the default of `breaker_failures` to 0. Default False.
         prefetch: The limit of records that are requested ahead, if they can start within about 200 ms. Default 500.
         lease: The duration of each lease extension, from 1 s to 12 h. Default: the group's `lease`.
         filter: The filter of a new group. An existing group must have the same one. Default: the group's.
@@ -173,6 +177,7 @@ class WorkerOptions(LeaseOptions, total=False):
     breaker_pause: Duration
     breaker_pause_max: Duration
     until_empty: bool
+    skip_delays: bool
     prefetch: int
     shutdown_timeout: Duration
     handle_sigterm: bool
@@ -193,6 +198,8 @@ class QueueGroupOptions(TypedDict, total=False):
     """Keyword arguments of `Client.configure_queue_group`. The defaults apply to a new group.
 
     Attributes:
+        start: Where the group starts in the topics that are new to it: "oldest" (the default), "end", or a past datetime with a
+            time zone.
         lease: The lease duration, from 100 ms to 12 h. Default 30 s.
         max_deliveries: The number of failed attempts after which a job is dead-lettered, from 1 to 1,000. Default 5.
         max_in_flight: The limit of leased jobs in each partition, from 1 to 10,000. Default 2,000.
@@ -213,6 +220,7 @@ class QueueGroupOptions(TypedDict, total=False):
             setting's own argument takes precedence.
     """
 
+    start: Literal["end", "oldest"] | datetime
     lease: Duration
     max_deliveries: int
     max_in_flight: int
@@ -284,4 +292,11 @@ class TopicOptions(TypedDict, total=False):
 
 
 class QueueOptions(QueueGroupOptions, TopicOptions, total=False):
-    """Keyword arguments of `Queue.create`: the policy as in `QueueGroupOptions`, and the settings as in `TopicOptions`."""
+    """Keyword arguments of `Queue.create`: the policy as in `QueueGroupOptions`, and the settings as in `TopicOptions`.
+
+    Attributes:
+        topics: The existing topics that the queue reads, usually with a `filter`. It excludes the `TopicOptions`.
+            Default: a topic with the queue's name.
+    """
+
+    topics: str | Iterable[str]

@@ -27,7 +27,8 @@ def encode_job(job: object) -> bytes:
         return json.dumps(job, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
     except (TypeError, ValueError, RecursionError) as error:
         kind = TypeError if isinstance(error, TypeError) else InvalidArgumentError
-        raise kind(f"the job cannot be encoded as JSON: {error}; convert that value, or send bytes with a producer") from None
+        remedy = "convert that value in the queue's encode, or send bytes with a producer"
+        raise kind(f"the job cannot be encoded as JSON: {error}; {remedy}") from None
 
 
 def batch_fields(records: Iterable[NewRecord | Data]) -> list[dict[str, object]]:

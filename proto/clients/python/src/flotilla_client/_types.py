@@ -6,10 +6,17 @@ from contextlib import AbstractContextManager
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
-from typing import Any, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, TypeVar
 
 from . import _native, _tracing
 from ._errors import InvalidArgumentError
+
+if TYPE_CHECKING:
+    import typing_extensions  # Type checkers include it. `typing` has defaults only from Python 3.13.
+
+    T = typing_extensions.TypeVar("T", default=Any)
+else:
+    T = TypeVar("T")
 
 Data = bytes | bytearray | memoryview | str
 Duration = float | timedelta
@@ -100,6 +107,13 @@ class Receipt:
     duplicate: bool = False
 
 
+class Conversion(NamedTuple):
+    """The JSON text of a value with a schema, or why it has none. Without either, the value is its own text."""
+
+    text: str | None = None
+    defect: str | None = None
+
+
 @dataclass(slots=True)
 class Record:
     """A stored record. `value` is None for a tombstone, and `timestamp_ms` is the producer's time."""
@@ -114,6 +128,8 @@ class Record:
     message_id: str | None = None
     schema_id: int | None = None
     _group: str | None = field(default=None, init=False, repr=False, compare=False)
+    # Set if the value has a schema. It is converted on demand, because the application may have its own deserializer.
+    _json: _native.Schemas | Conversion | None = field(default=None, init=False, repr=False, compare=False)
 
     @property
     def address(self) -> str:
@@ -121,12 +137,24 @@ class Record:
         return address_of(self)
 
     def json(self) -> Any:
-        """Decodes the value as JSON, or raises `InvalidArgumentError`."""
-        try:
-            return json.loads((self.value or b"").decode("utf-8-sig"))
-        except (ValueError, RecursionError) as error:
-            defect = error if self.value else "it is empty"
-            raise InvalidArgumentError(f"the value of {self.address} is not JSON: {defect}") from None
+        """Decodes the value as JSON, with its schema if it has one, or raises `InvalidArgumentError`."""
+        text, defect = self._converted() or (None, None)
+        if defect is None:
+            try:
+                return json.loads(text or (self.value or b"").decode("utf-8-sig"))
+            except (ValueError, RecursionError) as error:
+                defect = str(error) if self.value else "it is empty"
+        raise InvalidArgumentError(f"the value of {self.address} is not JSON: {defect}")
+
+    def _converted(self) -> Conversion | None:
+        if isinstance(self._json, _native.Schemas):
+            return Conversion(*self._json.to_json(self.topic, self.value or b"", self.schema_id, self.headers))
+        return self._json
+
+    def __getstate__(self) -> object:
+        """A copy has the JSON text, because another process does not have the client's schemas."""
+        state: Any = object.__getstate__(self)
+        return state[0], {**state[1], "_json": self._converted()}
 
     def header(self, name: str) -> bytes | None:
         """Returns the last value of a header, or None."""
@@ -151,11 +179,26 @@ class LeaseState(NamedTuple):
 
 
 @dataclass(slots=True)
-class Job(Record):
-    """A record that is leased to a worker. `attempt` is the number of failed attempts plus one."""
+class Job(Record, Generic[T]):
+    """A record that is leased to a worker. `attempt` is the number of failed attempts plus one.
+
+    In `Job[Order]`, the argument is the type of `data`.
+    """
 
     attempt: int = field(default=1, kw_only=True)
     _lease: _native.Lease | LeaseState = field(default=LeaseState(), init=False, repr=False, compare=False)
+    # Empty until `data` is known.
+    _data: tuple[T, ...] = field(default=(), init=False, repr=False, compare=False)
+
+    @property
+    def data(self) -> T:
+        """In a handler, the result of the queue's `decode`. Without one, that of `json`. A test can assign it."""
+        self._data = self._data or (self.json(),)
+        return self._data[0]
+
+    @data.setter
+    def data(self, data: T) -> None:
+        self._data = (data,)
 
     @property
     def lease_lost(self) -> bool:
@@ -272,6 +315,7 @@ class JobStatus:
         key: The first 1,024 bytes of its key.
         trace_id: The trace in which it was produced.
         enqueued: When it was stored.
+        is_final: Whether it has ended, so that only an operator can change its state. Only "finished" is a success.
     """
 
     topic: str
@@ -289,6 +333,7 @@ class JobStatus:
     trace_id: str | None
     enqueued: datetime | None
     stack: str | None = None
+    is_final: bool = False
 
     @property
     def address(self) -> str:
@@ -361,7 +406,7 @@ class QueueDepth:
         available: Ready for delivery. It can include records that the leader has not examined yet.
         acquired: Leased to a worker.
         delayed: Waiting for a backoff or a delivery time.
-        blocked: Waiting for an earlier job with the same key.
+        blocked: Waiting for other jobs with the same key or tenant.
         archiving: Not yet stored as dead letters.
         in_transaction: Part of an open transaction, or behind one.
         oldest_age: The longest time in seconds for which an unsettled job has been due, or None.
@@ -419,6 +464,21 @@ class QueueOverview:
     last_error: str | None
     paused_until: datetime | None
     partial: bool
+
+
+@dataclass(frozen=True, kw_only=True)
+class QueueCreation:
+    """The result of `Queue.create`.
+
+    Attributes:
+        existing_records: The number of stored records that the new queue will receive. None if the queue already existed, or
+            if the number is unknown.
+        exact: Whether that number is exact instead of an upper bound.
+    """
+
+    existing_records: int | None
+    exact: bool
+    effects: Sequence[Effect] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True, kw_only=True)

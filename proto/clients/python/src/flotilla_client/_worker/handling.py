@@ -3,10 +3,12 @@
 import types
 from collections.abc import Callable, Coroutine, Generator
 from contextvars import copy_context
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from .. import _arguments
+from .._errors import InvalidArgumentError
 from .._modes import Mode, NotAwaitedError
 from .._outcomes import Reject, Release, Retry
 from .._producer import HANDLER_SENDS, HandlerSends
@@ -21,6 +23,25 @@ Settlement = dict[str, object]
 ACK: Settlement = {"outcome": "ack"}
 RELEASE: Settlement = {"outcome": "release"}
 UNPROCESSED: Settlement = {"outcome": "unprocessed"}
+
+
+@dataclass
+class DecodingHandler:
+    """Sets `Job.data` before it calls a handler. Unlike a closure, it can be sent to a child process."""
+
+    decode: Callable[[Any], object]
+    handler: Handler
+
+    def __call__(self, job: Job) -> object:
+        value = job.json()
+        try:
+            job.data = self.decode(value)
+        except (Reject, Release, Retry):
+            raise
+        except Exception as error:
+            # Of an explicit cause, the job's reason has only the first line, which in Pydantic's errors names no field.
+            raise InvalidArgumentError(f"decode failed: {reason_of(error)}")  # noqa: B904
+        return self.handler(job)
 
 
 def failure(outcome: str, reason: str, delay: float | None = None, stack: str = "") -> Settlement:

@@ -18,7 +18,7 @@ from .._runtime import log
 from .._session import CLOSE_TIMEOUT
 from .._types import Job, LeaseState
 from . import child
-from .handling import RELEASE, Handler, Settlement, failure
+from .handling import RELEASE, DecodingHandler, Handler, Settlement, failure
 
 # How often the thread checks the job, and whether a process has ended whose own children keep its pipes open.
 _CHECK_INTERVAL = 0.1
@@ -28,7 +28,10 @@ def pickle_handler(handler: Handler) -> bytes:
     try:
         return pickle.dumps(handler)
     except (pickle.PicklingError, AttributeError, TypeError) as error:
-        raise TypeError(f"with processes=True, the handler must be a function at the top level of a module: {error}") from None
+        what = (
+            "decode and the handler must be functions" if type(handler) is DecodingHandler else "the handler must be a function"
+        )
+        raise TypeError(f"with processes=True, {what} at the top level of a module: {error}") from None
 
 
 class HandlerProcess:

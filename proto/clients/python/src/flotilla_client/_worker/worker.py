@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext, suppress
 from contextvars import ContextVar
+from typing import Any
 
 from .. import _check, _clock, _native, _runtime
 from .._consumers import names
@@ -16,7 +17,7 @@ from .._options import WorkerOptions
 from .._session import CLOSE_TIMEOUT, Resource, Session
 from .._types import Job
 from . import sigterm
-from .handling import RELEASE, UNPROCESSED, fail_attempt, handle
+from .handling import RELEASE, UNPROCESSED, DecodingHandler, fail_attempt, handle
 from .processes import HandlerProcess, pickle_handler
 
 # How many handlers, in addition to `concurrency`, can continue after their timeout before the worker fails.
@@ -39,11 +40,12 @@ class WorkerCore(Resource):
         group: str | None,
         handler: Callable[[Job], object],
         options: WorkerOptions,
+        decode: Callable[[Any], object] | None = None,
     ) -> None:
         _check.keywords(options, WorkerOptions)
         self._mode, topics = session.mode, names(topics)
-        self._handler = handler
         self._mode.check_callback("handler", handler, "job")
+        self._handler = handler = handler if decode is None else DecodingHandler(decode, handler)
         self._on_settled = options.get("on_settled")
         if self._on_settled is not None:
             self._mode.check_callback("on_settled", self._on_settled, "job", "error")
@@ -283,7 +285,7 @@ class WorkerCore(Resource):
         return is_ending or (isinstance(error, KeyboardInterrupt) and _receives_ctrl_c())
 
     def _on_notice(self, kind: str, delivery_id: bytes, error: FlotillaError | None) -> None:
-        if kind == "empty":
+        if kind == "ended":
             self._failure = self._failure or error
             self.stop()
         elif kind == "settled" and (job := self._unsettled.pop(delivery_id, None)):
