@@ -10,6 +10,7 @@ fn request(body: Vec<u8>, record_count: u32, compression: Compression) -> Reques
     let header = BatchHeader { compression, ..BatchHeader::new(record_count) };
     Request {
         has_jobs: false,
+        queue: None,
         has_copies: false,
         topic: TopicName::new("t").unwrap(),
         partition: PartitionId(0),
