@@ -184,7 +184,7 @@ async fn no_action_changes_a_shared_topic() {
             match sqs(node, action, &request, &[]).await {
                 Ok(response) => assert!(expected.is_empty(), "{action} {name}: {response}"),
                 Err(error) => {
-                    assert!(!expected.is_empty() && error.contains(expected), "{action} {name}: {error}")
+                    assert!(!expected.is_empty() && error.contains(expected), "{action} {name}: {error}");
                 }
             }
             sent += u64::from(is_send && expected.is_empty());
