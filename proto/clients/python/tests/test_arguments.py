@@ -128,7 +128,8 @@ def test_a_missing_topic_is_named(client: fc.Client) -> None:
     with ThreadPoolExecutor() as threads:
         calls: list[Future[Any]] = [
             threads.submit(client.producer().send, "missing", "v"),
-            threads.submit(client.work, "missing", handler=print),
+            threads.submit(client.work, "missing", group="missing", handler=print),
+            threads.submit(client.work, "missing", handler=print, until_empty=True),
         ]
     for call in calls:
         with pytest.raises(fc.NotFoundError, match="missing"):
