@@ -51,7 +51,8 @@ impl Stubs<'_> {
                 partition: Some(partition as i32),
                 ..v1::NewRecord::default()
             });
-            let request = v1::SendRequest { topic: TOPIC.to_owned(), records: records.collect() };
+            let request =
+                v1::SendRequest { topic: TOPIC.to_owned(), records: records.collect(), ..Default::default() };
             orders.clone().for_each(|order| note(Stage::Invoke, order, None));
             let response = until("a send", async || wire.messaging.send(request.clone()).await).await;
             for (order, result) in orders.zip(response.into_inner().results) {
@@ -194,8 +195,11 @@ async fn trace_a_forwarded_send(cluster: &Cluster) {
     let trace = "ab".repeat(16);
     let record = v1::NewRecord { partition: Some(0), ..v1::NewRecord::default() };
     for address in cluster.endpoints() {
-        let mut request =
-            tonic::Request::new(v1::SendRequest { topic: "jobs".to_owned(), records: vec![record.clone()] });
+        let mut request = tonic::Request::new(v1::SendRequest {
+            topic: "jobs".to_owned(),
+            records: vec![record.clone()],
+            ..Default::default()
+        });
         let context = format!("00-{trace}-00000000000000cd-01").parse().expect("the header is ASCII");
         request.metadata_mut().insert("traceparent", context);
         Wire::to(&address).messaging.send(request).await.expect("the record is stored");

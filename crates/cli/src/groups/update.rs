@@ -10,7 +10,7 @@ use crate::session::Session;
 use clap::{ArgGroup, Args};
 use flotilla_client::admin::Change;
 use flotilla_client::groups::admin::GroupType;
-use flotilla_client::queue::admin::QueuePolicy;
+use flotilla_client::queue::admin::{QueuePolicy, QueueStart};
 use flotilla_client::{Admin, Filter};
 use flotilla_types::TimestampMs;
 use std::time::Duration;
@@ -69,8 +69,9 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
         if sets_filter {
             settings = settings.filter(filter.as_ref());
         }
-        let (name, policy) = (group.clone(), QueuePolicy::default());
-        let change = Change::UpdateQueue { name, topics: Vec::new(), policy, reset: Vec::new(), settings };
+        let (name, policy, start) = (group.clone(), QueuePolicy::default(), QueueStart::default());
+        let change =
+            Change::UpdateQueue { name, topics: Vec::new(), policy, reset: Vec::new(), settings, start };
         effects = options.apply(&admin, &change).await?.effects;
     } else if sets_filter && !options.dry_run {
         set_filter(&admin, group, filter.as_ref(), arguments.create).await?;
