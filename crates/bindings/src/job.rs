@@ -136,7 +136,7 @@ impl Member {
     pub(crate) async fn prepare(&self, jobs: &[(ConsumedRecord, LeaseHandle)]) -> Result<()> {
         let needs = needs(jobs.iter().map(|(record, _)| record));
         let release = || {
-            jobs.iter().for_each(|(_, lease)| drop(lease.settle(Err(HandlerError::release_unprocessed()))))
+            jobs.iter().for_each(|(_, lease)| drop(lease.settle(Err(HandlerError::release_unprocessed()))));
         };
         self.session.prepare_or_undo(needs, release).await
     }

@@ -62,7 +62,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 return shared.fail(error);
             }
             Err(error) => {
-                tracing::warn!("queue group {}: cannot look up its topics, retrying: {error}", shared.group)
+                tracing::warn!("queue group {}: cannot look up its topics, retrying: {error}", shared.group);
             }
         }
         let is_open = shared.look(|inside| !inside.group.opened.is_empty());
