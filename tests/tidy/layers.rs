@@ -41,7 +41,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("client", &["filter", "otlp", "proto", "tls", "types"]),
-    ("bindings", &["client", "types"]),
+    ("bindings", &["client", "schema", "types"]),
     ("cli", &["client", "export", "input", "schema", "tls", "types", "http-client", "macros"]),
 ];
 
