@@ -234,7 +234,7 @@ async fn a_wait_at_another_node_follows_the_leader() {
                 Fault::LeaderKilled => cluster.kill(leader),
                 Fault::LeaderSilent => cluster.silence(leader),
                 Fault::LeaderRestarted => {
-                    cluster.restart(leader, LevelRange::up_to(FeatureLevel::LATEST)).await
+                    cluster.restart(leader, LevelRange::up_to(FeatureLevel::LATEST)).await;
                 }
             }
             let settled = async || {
