@@ -32,7 +32,7 @@ enum Kind {
 struct Workers {
     cluster: Cluster,
     partitions: u32,
-    /// The number of jobs that a worker receives at a time.
+    /// The number of jobs that a worker receives at a time during the outage.
     batch: u32,
     is_down: Cell<bool>,
     acknowledged: Cell<u32>,
@@ -70,7 +70,7 @@ impl Workers {
     }
 
     fn room(&self) -> Room {
-        Room { records: self.batch as usize, bytes: 1 << 20 }
+        Room { records: if self.is_down.get() { self.batch as usize } else { 500 }, bytes: 1 << 20 }
     }
 
     /// The handler. It is slower than the first backoff if it has a single job, so that retries overtake fresh jobs.
@@ -97,7 +97,7 @@ impl Workers {
         let led = (first..self.partitions).step_by(nodes).map(PartitionId);
         match kind {
             Kind::Pull | Kind::Expiry => loop {
-                let jobs = broker.pull(&context(), pull(self.batch)).await.unwrap();
+                let jobs = broker.pull(&context(), pull(self.room().records as u32)).await.unwrap();
                 self.process(broker, kind, jobs).await;
             },
             Kind::Stream => {
