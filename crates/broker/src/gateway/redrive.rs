@@ -283,9 +283,7 @@ impl Run {
         if origin.as_ref().is_some_and(|origin| !origin.is_copy) {
             return Err(refuse("has no copy of its record; replay it with `flotilla dead-letter replay`"));
         }
-        // All queues of that topic would run it again.
-        let is_shared = origin.as_ref().is_some_and(|origin| origin.group.as_str() != origin.topic.as_str());
-        if is_shared && self.start.destination.is_none() {
+        if self.start.destination.is_none() && origin.as_ref().is_some_and(|origin| self.is_shared(origin)) {
             return Err(refuse(
                 "has failed in a queue that shares its topic; replay it with `flotilla dead-letter replay`",
             ));
@@ -305,6 +303,14 @@ impl Run {
                 .ok_or_else(|| refuse("is not a dead letter, so it has no source; specify a destination"))?,
             record,
         ))
+    }
+
+    /// Whether the job has failed in one of several queues that subscribe to its topic. They would all run a new record.
+    fn is_shared(&self, origin: &Origin) -> bool {
+        origin.group.as_str() != origin.topic.as_str()
+            && self.gateway.core.read_controller(|state| {
+                state.queue_groups().of_topic(origin.position.0).any(|(group, _)| *group != origin.group)
+            }) != Ok(false)
     }
 
     /// A job whose lease has ended is in the destination too, which its message ID reveals to the next attempt.

@@ -280,7 +280,7 @@ async fn a_job_that_its_queue_would_skip_is_refused() {
         make(broker, &format!("create-queue {queue} topic=orders filter=key=='a'")).await;
         let (failure, refused) = enter(broker, entrance, queue, &["a", "b", "a", "c"]).await.unwrap_err();
         assert_eq!(failure.reason, Reason::InvalidArgument, "{case}");
-        for part in ["record 1: ", "`key == \"a\"`", "routing key", "publish it to topic orders"] {
+        for part in ["record 1: ", "`key=='a'`", "routing key", "publish it to topic orders"] {
             assert!(failure.message.contains(part), "{case}: {failure}");
         }
         assert!(failure.metadata.contains(&("record", "1".to_owned())), "{case}");
