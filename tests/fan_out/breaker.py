@@ -4,7 +4,6 @@ The cases run at the same time on one cluster with TLS and ACLs. A handler fails
 `failed JOB` or `finished JOB` to the file $JOURNAL.
 """
 
-import json
 import os
 import sys
 import time
@@ -38,9 +37,11 @@ class Case:
     command: list[str]
     options: str = ""
     # The results.
-    dead: set[str] = field(default_factory=set)
+    dead: set[str] = field(default_factory=set, repr=False)
+    # From the fix until the first job has finished, and until the queue is empty.
+    resume_seconds: float | None = None
     recovery_seconds: float | None = None
-    journal: list[str] = field(default_factory=list)
+    journal: list[str] = field(default_factory=list, repr=False)
 
 
 def python(worker: str) -> list[str]:
@@ -86,7 +87,12 @@ def outage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
         def has_recovered() -> bool:
             for case in cases:
-                if case.recovery_seconds is None and journal(case) and not client.queue_depth(case.queue).depth:
+                finished = sum(line.startswith("finished") for line in journal(case))
+                if case.resume_seconds is None and finished:
+                    case.resume_seconds = time.monotonic() - fixed
+                # A request for the depth costs the nodes more than a job does.
+                is_nearly_done = finished >= JOBS - DEAD_MAX or case is CONTROL
+                if case.recovery_seconds is None and is_nearly_done and not client.queue_depth(case.queue).depth:
                     case.recovery_seconds = time.monotonic() - fixed
             time.sleep(0.5)
             return all(case.recovery_seconds for case in cases) or time.monotonic() - fixed > 4 * RECOVERY_SECONDS_MAX
@@ -114,7 +120,8 @@ def prepare(deployment: Deployment, case: Case) -> dict[str, str]:
 
 def report(case: Case) -> None:
     failed = sum(line.startswith("failed") for line in case.journal)
-    print(json.dumps({"failed attempts": failed, "dead letters": len(case.dead), "recovery in s": case.recovery_seconds}))
+    resume, recovery = (f"{each:.1f} s" if each else "never" for each in (case.resume_seconds, case.recovery_seconds))
+    print(f"{failed} failed attempts, {len(case.dead)} dead letters; first success: {resume}, empty queue: {recovery}")
 
 
 @pytest.mark.timeout(600)

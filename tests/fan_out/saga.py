@@ -107,7 +107,7 @@ class Shop(ExitStack):
     def buying(self) -> Iterator[None]:
         def buy() -> None:
             while not stopped.wait(ORDER_INTERVAL_SECONDS):
-                if len(self._with_item(IN_STOCK) - self.record.shipped) < OPEN_ORDERS_MAX:
+                if len(self._with_item(IN_STOCK) & self.unfinished()) < OPEN_ORDERS_MAX:
                     self.place(next(self.items))
 
         stopped = Event()
