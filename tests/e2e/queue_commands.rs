@@ -104,8 +104,9 @@ async fn a_group_is_made_with_its_policy_shown_changed_and_listed_by_its_type() 
     let letters = ["dead-letter", "list", TOPIC, "-g", "billing", "-o", "json"];
     assert_eq!(run(&mock, &letters, "").refused(), missing(), "no group, not no dead letters");
 
-    let made = billing("create", &[TOPIC, "--max-deliveries", "9", "--lease-duration", "2m"]).json();
+    let mut made = billing("create", &[TOPIC, "--max-deliveries", "9", "--lease-duration", "2m"]).json();
     assert_eq!((&made["max_deliveries"], &made["lease_duration"]), (&9.into(), &"2m".into()));
+    assert_eq!(made["existing_records"].take(), 1);
     assert_eq!(billing("create", &[TOPIC]).refused(), ("ALREADY_EXISTS".to_owned(), 5));
     assert_eq!(billing("create", &[TOPIC, "--if-not-exists"]).json(), made);
     let changed = billing("update", &["--order", "key", "--unset", "lease-duration"]).result();

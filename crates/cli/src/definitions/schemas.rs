@@ -74,12 +74,13 @@ impl Version {
             key.ok_or("expected SUBJECT@VERSION, such as money@1")
         };
         let reference = |entry: &Entry| Ok((entry.key.clone(), parsed(&entry.key, &entry.value, key)?));
+        let specified = object.optional("format", format)?;
         let (format, definition) = match (object.node("definition"), object.node("file")) {
             (Some(_), None) => (object.required("format", format)?, object.text("definition")?),
             (None, Some(Node { at, .. })) => {
                 let file = directory.join(path(object.text("file")?));
                 let failed = |why: &str| invalid(*at, format!("{}: {why}", file.display()));
-                let format = object.optional("format", format)?.or_else(|| detect_format(&file));
+                let format = specified.or_else(|| detect_format(&file));
                 (
                     format
                         .ok_or_else(|| failed("the extension is not .json, .proto or .avsc; set `format`"))?,
