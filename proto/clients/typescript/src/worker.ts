@@ -258,6 +258,9 @@ function decoded(job: Job, decode: (value: unknown) => unknown): unknown {
   try {
     return decode(value);
   } catch (cause) {
-    throw isOutcome(cause) ? cause : Object.assign(invalid("decode failed"), { cause });
+    if (isOutcome(cause)) throw cause;
+    const error = invalid("decode failed");
+    // Its own frames would displace those of the cause in the few bytes that a job keeps.
+    throw Object.assign(error, { cause, stack: String(error) });
   }
 }

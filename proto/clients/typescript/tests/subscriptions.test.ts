@@ -134,10 +134,13 @@ describe("a node with definitions", { concurrency: 3, skip }, () => {
       await queue.work((job) => new Reject(JSON.stringify(job.json())), { untilEmpty });
       const [letter] = await client.listDeadLetters(name);
       assert(letter);
-      const [record] = await (await own.reader(letter.topic)).poll();
+      await queue.send({ cents: 6 });
+      const records = await (await own.reader(letter.topic)).poll({ maxRecords: 1 });
+      for await (const record of await own.reader(letter.topic, { untilEnd: true })) records.push(record);
       await own.close();
-      assert.notEqual(record?.value?.toString()[0], "{");
-      assert.deepEqual([letter.reason, letter.json(), record?.json()], ['{"cents":5}', { cents: 5 }, { cents: 5 }]);
+      assert.notEqual(letter.value?.toString()[0], "{");
+      const values = [letter, ...records].map((record): unknown => record.json());
+      assert.deepEqual([letter.reason, values], ['{"cents":5}', [5, 5, 5, 6].map((cents) => ({ cents }))]);
     }
   });
 
