@@ -10,7 +10,7 @@ use std::time::Duration;
 #[crate::operations]
 impl Broker {
     /// Returns one job for each address, once all are final or after `max_wait`. It returns earlier before the caller's
-    /// deadline, and when the node stops. Without `read` on its topic, a job has only its position and its state.
+    /// deadline, and fails when the node stops. Without `read` on its topic, a job has only its position and its state.
     #[gate(needs = jobs.iter().map(|job| topic(Permission::Describe, &job.topic))
             .chain([group(Permission::Describe, group_id)]),
         recheck = response)]

@@ -117,6 +117,8 @@ async fn a_wait_ends_with_its_job_wherever_that_is_stored() {
             };
             // The next sweep finds the jobs that no request has changed.
             let limit = if matches!(then, Then::Filtered | Then::Expires) { 5 * SECOND } else { PROMPTLY };
+            // After a change of the filter, the partition cannot tell why a job that was parked has ended.
+            let expected = if is_parked && expected == Skipped { JobState::Settled } else { expected };
             let job = ended_by(wait_as(broker, &context(), &[0]), change, limit).await.unwrap().remove(0);
             assert_eq!(
                 (job.state, job.last_error.as_str()),
@@ -261,7 +263,11 @@ async fn a_wait_ends_when_its_node_stops_or_its_queue_is_deleted() {
                 false => _ = node.broker.core.draining.send_replace(true),
             }
         };
-        let expected = if is_deleted { Err(Reason::NotFound) } else { Ok(vec![Waiting]) };
+        let expected = Err(if is_deleted {
+            Reason::NotFound
+        } else {
+            crate::routes::RouteError::ShuttingDown.describe().reason
+        });
         assert_eq!(ended_by(wait(&node.broker, &[0]), change, SECOND).await, expected);
     }
 }
@@ -325,9 +331,6 @@ async fn a_thousand_callers_wait_in_a_busy_partition_without_the_delivery_lock()
     until("a parked job", async || parked(broker) == 1).await;
     let queue = broker.queues.local.find_any(&group()).unwrap();
     let _delivering = queue.delivery_lock.lock().await;
-    let change = async {
-        apply(&node, Step::Plain(1)).await;
-        broker.core.draining.send_replace(true);
-    };
-    assert_eq!(ended_by(wait(broker, &[0, offset]), change, PROMPTLY).await, Ok(vec![Finished, Delayed]));
+    let (offsets, change) = ([0, offset], apply(&node, Step::Plain(1)));
+    assert_eq!(ended_by(wait(broker, &offsets), change, WAIT).await, Ok(vec![Finished, Delayed]));
 }

@@ -12,6 +12,7 @@ use crate::context::Context;
 use crate::forward::{Component, Leader, RequestError};
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::{Error, QueueManager};
+use crate::routes::RouteError;
 use flotilla_types::{GroupId, Offset, PartitionId, ShardId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,15 +51,29 @@ impl QueueManager {
             let expected = format!("1 to {WAIT_JOBS_MAX} jobs; split them over several calls");
             return Err(Error::invalid("jobs", addresses.len(), expected));
         }
-        let started = self.clock.monotonic();
-        let allowed = context.remaining(started, Duration::MAX);
+        let allowed = context.remaining(self.clock.monotonic(), Duration::MAX);
         let allowed = allowed.saturating_sub(MARGIN_MAX.min(allowed / 4));
         let max_wait = max_wait.min(self.config.fetch_wait_max).min(allowed);
         let mut draining = self.draining.subscribe();
+        tokio::select! {
+            biased;
+            // A node that is stopping no longer describes the jobs of its partitions.
+            _ = draining.wait_for(|draining| *draining) => Err(RouteError::ShuttingDown.into()),
+            result = self.await_final(group, addresses, max_wait) => result,
+        }
+    }
+
+    async fn await_final(
+        &self,
+        group: &GroupId,
+        addresses: &[JobAddress],
+        max_wait: Duration,
+    ) -> Result<Vec<Job>, Error> {
+        let started = self.clock.monotonic();
         loop {
             let (jobs, pending) = self.describe_addresses(group, addresses).await?;
             let left = max_wait.saturating_sub(self.clock.monotonic().since(started));
-            if pending.is_empty() || left.is_zero() || self.is_draining() {
+            if pending.is_empty() || left.is_zero() {
                 return Ok(jobs);
             }
             // They can be much larger than the request.
@@ -74,7 +89,6 @@ impl QueueManager {
                 biased;
                 () = self.watch_pending(group, pending, left) => {}
                 () = tokio::time::sleep(left) => {}
-                _ = draining.wait_for(|draining| *draining) => {}
             }
         }
     }
