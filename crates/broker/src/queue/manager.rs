@@ -10,6 +10,7 @@ pub(crate) mod policy;
 mod probes;
 pub(super) mod pull_lines;
 pub(crate) mod read;
+mod recent_groups;
 pub(crate) mod recent_pulls;
 pub(crate) mod registry;
 mod restoring;
@@ -106,11 +107,11 @@ pub(crate) struct Local {
     pub(super) pull_lines: Lines<(GroupId, Vec<TopicName>, usize), Polls>,
     /// By group, side and worker.
     pub(super) comparisons: Lines<(GroupId, usize, Option<u64>), Comparison>,
-    pub(super) recent_pulls: recent_pulls::RecentPulls,
+    pub(super) recent_pulls: recent_groups::RecentGroups,
     /// The groups that were deleted, which senders must not create again.
-    deleted: recent_pulls::RecentPulls,
+    deleted: recent_groups::RecentGroups,
     /// Those of them that had workers, which workers must not create again either.
-    deleted_in_use: recent_pulls::RecentPulls,
+    deleted_in_use: recent_groups::RecentGroups,
     pub(super) job_watches: super::admin::jobs::Watches,
 }
 

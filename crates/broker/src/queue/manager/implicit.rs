@@ -2,7 +2,7 @@
 //! receives the whole topic.
 
 use super::edit::Edit;
-use super::recent_pulls::REMEMBERED_FOR;
+use super::recent_groups::REMEMBERED_FOR;
 use crate::forward::RequestError;
 use crate::queue::{Error, QueueManager};
 use flotilla_machine::controller::GroupRecord;
