@@ -12,7 +12,6 @@
 //! pause for fresh jobs. Neither does a crash or a released poll, which fails many jobs at once, so the first probe follows
 //! it without a pause.
 
-use super::Holder;
 use crate::queue::types::request::{BreakerPause, Side, TenantBreaker};
 use flotilla_types::{Offset, TimestampMs};
 use parking_lot::Mutex;
@@ -35,7 +34,8 @@ const KEPT_FOR: Duration = Duration::from_secs(600);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Owner {
     Group(Side),
-    Worker(Holder),
+    /// The holder of its leases.
+    Worker(u64),
 }
 
 /// An owner with one of its tenants, or with all of them.

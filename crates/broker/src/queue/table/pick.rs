@@ -141,6 +141,11 @@ impl Table {
             .count()
     }
 
+    /// Whether a record can be delivered to a side through this gate now.
+    pub fn has_ready(&self, gate: &Gate, side: Side, now: TimestampMs) -> bool {
+        self.has_room() && self.candidates(gate, side, now).next().is_some()
+    }
+
     fn gate_for(&self, acquire: &Acquire, now: TimestampMs) -> Gate {
         let mut gate = self.gate(acquire.holder, acquire.options.side, now);
         gate.tenants.extend(acquire.left_out.iter().map(|tenant| (*tenant, Allowed::Nothing)));
@@ -148,7 +153,7 @@ impl Table {
     }
 
     /// The ready records that a worker may receive, best first.
-    pub(super) fn candidates<'a>(
+    fn candidates<'a>(
         &'a self,
         gate: &'a Gate,
         side: Side,

@@ -9,7 +9,7 @@
 //! | in the share, with a failed attempt | stable, unless it is absent, so that a share of 100% needs no stable worker |
 
 use super::ranking::Ranking;
-use super::{Entry, Gate, Holder, Table, WINDOW};
+use super::{Entry, Holder, Table, WINDOW};
 use crate::queue::types::request::Side;
 use flotilla_types::{Offset, Share, TimestampMs};
 use std::collections::BTreeSet;
@@ -86,11 +86,6 @@ impl Table {
     /// The number of workers of a side that have a stream.
     pub fn workers_of(&self, side: Side) -> usize {
         self.streams.values().filter(|stream| stream.options.side == side).count()
-    }
-
-    /// Whether a record can be delivered to a side through this gate now.
-    pub fn has_ready(&self, gate: &Gate, side: Side, now: TimestampMs) -> bool {
-        self.has_room() && self.candidates(gate, side, now).next().is_some()
     }
 
     pub(super) fn lane(&self, side: Side) -> &Lane {
