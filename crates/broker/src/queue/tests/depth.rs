@@ -157,7 +157,12 @@ async fn jobs_beyond_the_limit_of_their_tenant_are_blocked() {
         assert_eq!(gauges(broker), (expected, reported + leased), "{case}");
         let found = summary(broker).await;
         assert_eq!((counts(&found.depth), found.jobs().waiting), (expected, total - leased), "{case}");
-        assert_eq!(take_now(broker).await.len() as u64, available, "{case}");
+        // One pull may end before it has taken all parked jobs.
+        let mut received = 0;
+        while let jobs @ 1.. = take_now(broker).await.len() as u64 {
+            received += jobs;
+        }
+        assert_eq!(received, available, "{case}");
     }
 }
 
