@@ -185,7 +185,12 @@ async fn what_calls_about_queues_refuse() {
     let nowhere = || "nowhere".to_owned();
     let pulls: Vec<(&str, v1::PullRequest, Expected)> = vec![
         ("no group", v1::PullRequest { group_id: String::new(), ..pull(1) }, INVALID),
-        ("no topic", v1::PullRequest { topic: String::new(), ..pull(1) }, INVALID),
+        ("invalid topic", v1::PullRequest { topic: "a b".to_owned(), ..pull(1) }, INVALID),
+        (
+            "no topic and no queue",
+            v1::PullRequest { topic: String::new(), ..pull(1) },
+            (Code::NotFound, "NOT_FOUND", "FAIL"),
+        ),
         ("records below 0", pull(-1), INVALID),
         ("wait below 0", v1::PullRequest { max_wait_ms: -1, ..pull(1) }, INVALID),
         ("unknown topic", v1::PullRequest { topic: nowhere(), ..pull(1) }, UNKNOWN),
@@ -253,5 +258,15 @@ async fn what_calls_about_queues_refuse() {
     assert_told("unknown topic", queue.list_dead_letters(unknown).await, UNKNOWN);
     let replay = v1::ReplayDeadLettersRequest { group_id: g(), topic: t(), mode: 9, ..Default::default() };
     assert_told("mode", queue.replay_dead_letters(replay).await.map(drop), LATER);
+
+    // Once the queue exists, its name is enough.
+    let send = v1::SendRequest { queue: g(), records: vec![v1::NewRecord::default()], ..Default::default() };
+    let sent = v1::messaging_client::MessagingClient::new(dev.channel.clone()).send(send).await.unwrap();
+    assert_eq!(sent.into_inner().topic, "t");
+    let pulled = queue.pull(v1::PullRequest { topic: String::new(), ..pull(1) }).await.unwrap().into_inner();
+    assert_eq!(pulled.deliveries[0].offset, 1);
+    let get = v1::GetJobRequest { group_id: g(), offset: 1, ..Default::default() };
+    let job = queue.get_job(get).await.unwrap().into_inner();
+    assert_eq!((job.topic.as_str(), job.state()), ("t", v1::job::State::Running));
     dev.node.stop().await;
 }
