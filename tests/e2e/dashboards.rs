@@ -90,6 +90,10 @@ async fn what_is_asked_for_and_documented_is_what_a_cluster_shows() {
         "",
     );
     command(&cluster, &["group", "update", "workers", "--canary", "5%"], "");
+    // An open circuit breaker.
+    command(&cluster, &["topic", "create", "failing", "--partitions", "1"], "");
+    command(&cluster, &["produce", "failing"], &"job\n".repeat(10));
+    command(&cluster, &["queue", "receive", "failing", "--exec", "exit 1", "-n", "10"], "");
     // A queue group that keeps a record past its retention, and throttles producers.
     command(&cluster, &["topic", "create", "jobs", "--retention", "1s", "--max-backlog", "1"], "");
     command(&cluster, &["queue", "create", "jobs", "--group", "absent"], "");
